@@ -11,7 +11,8 @@ synod_library(balancer
     overload/backend_gate.cc overload/concurrency_limit.cc overload/miss_detector.cc
     ${policy_sources}
     failover/call_result.cc failover/call_state_machine.cc failover/route_stage.cc
-    proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/client_state.cc
+    proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/call_review.cc
+    proxy/client_state.cc
     proxy/connection_pool.cc proxy/error_response.cc proxy/flow_window.cc proxy/gate_stage.cc
     proxy/generic_call.cc proxy/hedged_relay.cc proxy/plain_relay.cc proxy/request_stages.cc
     proxy/split_stage.cc proxy/stream_shares.cc proxy/worker.cc
@@ -47,12 +48,15 @@ synod_library(control
     control/backend_monitor.cc control/control.cc control/control_loop.cc
     control/evidence_collector.cc control/fallback_address.cc control/health_checker.cc
     control/core/backend_selection.cc control/core/registration.cc control/core/registry_state.cc
-    control/prefix_watch.cc
+    control/pool_overrides.cc control/prefix_watch.cc control/settings_follower.cc
+    control/shared_overrides.cc control/store_connection.cc
     control/from_proto.cc control/registry_watcher.cc control/shard_controls.cc control/timeline.cc
     admin/admin_actions.cc admin/admin_server.cc admin/console_controls.cc admin/console_data.cc
     admin/metrics.cc admin/route_report.cc admin/state.cc admin/status_handlers.cc
+    admin/balancer_list.cc admin/override_edits.cc admin/routes_update.cc admin/settings_editor.cc
     admin/traffic_history.cc
-    config/options.cc config/pool_options.cc config/route_options.cc pool_set.cc
+    config/options.cc config/pool_options.cc config/route_options.cc config/stored_routes.cc
+    pool_set.cc running_config.cc
   DEPS synod::balancer synod::grpc_credentials synod::stubs
   PRIVATE_DEPS
     synod::console gRPC::grpc++_reflection gRPC::grpcpp_channelz nlohmann_json::nlohmann_json)

@@ -29,6 +29,7 @@
 #include "balancer/config/file_watcher.h"
 #include "balancer/config/options.h"
 #include "balancer/pool_set.h"
+#include "balancer/running_config.h"
 #include "balancer/server/proxy.h"
 #include "common/base/clock.h"
 #include "common/base/escaping.h"
@@ -66,23 +67,9 @@ int ReportFailure(const absl::Status& status) {
   return EXIT_FAILURE;
 }
 
-std::vector<TlsFlagGroup> TlsFlagGroups(const Options& options,
-                                        const std::vector<PoolOptions>& pools) {
-  std::vector<TlsFlagGroup> groups = {{"", options.client_tls}, {"admin-", options.admin_tls}};
-  for (const PoolOptions& pool : pools) {
-    const std::string& name = pool.control.pool;
-    const std::string prefix = name == kDefaultPool ? "backend-"
-                               : name == kEtcdPool  ? "etcd-"
-                                                    : "pools." + name + ".backend-";
-    groups.push_back({prefix, pool.tls});
-  }
-  return groups;
-}
-
 int CheckConfig(const Options& options) {
   std::vector<std::string> warnings = options.warnings;
-  const absl::Status status =
-      CheckExpiries(TlsFlagGroups(options, options.pools), SystemClock().Wall(), warnings);
+  const absl::Status status = CheckExpiries(TlsFlagGroups(options), SystemClock().Wall(), warnings);
   for (const std::string& warning : warnings) {
     std::fprintf(stderr, "synod-balancer: warning: %s\n", warning.c_str());
   }
@@ -163,7 +150,8 @@ class Balancer {
     if (!options_.watched_file.empty()) file_watcher_.emplace(options_.watched_file);
     RETURN_IF_ERROR(LoadTls());
     options_.proxy.balancer_id = absl::StrCat(absl::Hex(RandomNumber()));
-    RETURN_IF_ERROR(ConfigurePools(options_));
+    RETURN_IF_ERROR(Load(options_));
+    follower_.Synchronize();
     signals_->SetGracePeriod(options_.proxy.drain_timeout + kExitTimeout);
     return StartServing();
   }
@@ -183,13 +171,17 @@ class Balancer {
         Reload(/*is_retry=*/true);
       }
       const MonotonicTime now = clock_.Monotonic();
-      if (request == StopSignals::Request::kReload ||
-          now - certificate_poll_time >= CertificateMonitor::kPollInterval) {
-        certificate_poll_time = now;
-        certificate_monitor_.Poll();
-        pools_.ReconnectAfterCaRemovals();
-      }
-      pools_.UpdateTraffic();
+      const bool polls_certificates =
+          request == StopSignals::Request::kReload ||
+          now - certificate_poll_time >= CertificateMonitor::kPollInterval;
+      if (polls_certificates) certificate_poll_time = now;
+      config_.WithPools([&](PoolSet& pools) {
+        if (polls_certificates) {
+          certificate_monitor_.Poll();
+          pools.ReconnectAfterCaRemovals();
+        }
+        pools.UpdateTraffic();
+      });
     }
   }
 
@@ -213,11 +205,9 @@ class Balancer {
     return absl::OkStatus();
   }
 
-  absl::Status ConfigurePools(const Options& options) {
-    RETURN_IF_ERROR(pools_.Configure(options.pools, options.routes));
-    running_config_ = options.snapshot;
-    for (const std::string& warning : options.warnings)
-      log_.Warn("questionable setting").With("reason", warning);
+  absl::Status Load(const Options& options) {
+    RETURN_IF_ERROR(config_.Load(options));
+    loaded_snapshot_ = options.snapshot;
     return absl::OkStatus();
   }
 
@@ -247,19 +237,25 @@ class Balancer {
   }
 
   absl::Status StartAdmin(const ProxyOptions& client_port,
-                          const std::map<std::string, HttpHandler>& handlers,
-                          const PoolSources& source) {
-    const AdminActions actions(source, &log_);
+                          std::map<std::string, HttpHandler> handlers, const PoolSources& source) {
+    const AdminActions actions(source, &follower_, &log_, &clock_);
+    handlers["/balancers"] = MakeBalancerListHandler(actions);
     const auto endpoints =
         std::make_shared<HttpEndpoints>(handlers, "This port is for administration.");
+    // A change waits for the other balancers, and must not occupy the threads of the health probes.
+    const auto control_threads =
+        options_.console_controls
+            ? std::make_shared<HttpEndpoints>(std::map<std::string, HttpHandler>(), "")
+            : nullptr;
     const ConsoleControls::Options controls{options_.console_controls, options_.proxy.allowed_hosts,
-                                            actions, endpoints};
+                                            actions, control_threads};
     ProxyOptions admin_port = AdminProxyOptions(options_, client_port, ConsoleControls(controls));
     admin_port.tls = admin_tls_;
     admin_port.endpoints = endpoints;
     ASSIGN_OR_RETURN(admin_proxy_,
                      Proxy::Start(std::move(admin_port), pools_.admin_routing(), &clock_));
     pools_.Attach(proxy_.get(), admin_proxy_.get());
+    follower_.Start();
     ASSIGN_OR_RETURN(admin_server_, AdminServer::Start({options_.admin_grpc_listen, admin_tls_,
                                                         options_.proxy.share_port},
                                                        {actions, source, &log_, &clock_}));
@@ -283,10 +279,8 @@ class Balancer {
   }
 
   absl::Status ApplyFile() {
-    ASSIGN_OR_RETURN(const Options next, read_options_(&running_config_));
-    RETURN_IF_ERROR(ConfigurePools(next));
-    certificate_monitor_.SetGroups(TlsFlagGroups(options_, next.pools));
-    return absl::OkStatus();
+    ASSIGN_OR_RETURN(const Options next, read_options_(&loaded_snapshot_));
+    return Load(next);
   }
 
   // A watched file may be rejected only until a backend or another file appears, and will not
@@ -297,7 +291,8 @@ class Balancer {
     reload_retry_time_ =
         status.ok() ? MonotonicTime::InfiniteFuture() : clock_.Monotonic() + kReloadRetryDelay;
     if (std::exchange(reload_status_, status) == status && is_retry) return;
-    pools_.SetReloadStatus(status);
+    config_.SetReloadStatus(status);
+    follower_.Notify();
     const Settings settings = pools_.Sources().front().control->settings();
     log_.Audit(
         {.action = "ReloadConfiguration",
@@ -316,8 +311,8 @@ class Balancer {
         status.ok() ? "serving" : "serving with the previous settings; reload failed", log_);
   }
 
-  Options options_;                // As of the start.
-  ConfigSnapshot running_config_;  // As of the last accepted reload.
+  Options options_;                 // As of the start.
+  ConfigSnapshot loaded_snapshot_;  // As of the last accepted reload.
   std::shared_ptr<TlsContext> admin_tls_;
   const OptionsReader read_options_;
   std::optional<FileWatcher> file_watcher_;
@@ -326,12 +321,14 @@ class Balancer {
   StopSignals* const signals_;
   const SystemClock clock_;
   Logger log_;
-  CertificateMonitor certificate_monitor_{TlsFlagGroups(options_, options_.pools), &clock_, &log_};
+  CertificateMonitor certificate_monitor_{TlsFlagGroups(options_), &clock_, &log_};
   std::atomic<bool> draining_{false};
   std::unique_ptr<Proxy> proxy_;
   std::unique_ptr<Proxy> admin_proxy_;  // See balancer/admin/console_data.h.
   // Publishes to the proxies, so it must be destroyed first.
   PoolSet pools_{&options_, &certificate_monitor_, &log_, &clock_};
+  RunningConfig config_{options_.uses_stored_routes, &pools_, &certificate_monitor_, &log_};
+  SettingsFollower follower_{options_.name, &config_, &log_, &clock_};
   std::unique_ptr<AdminServer> admin_server_;
 };
 

@@ -7,6 +7,7 @@
 #include "balancer/config/route_options.h"
 #include "balancer/control/control_resources.h"
 #include "balancer/control/registry_watcher.h"
+#include "balancer/control/shared_overrides.h"
 #include "common/base/status_macros.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/etcd/shard_map.h"
@@ -35,6 +36,7 @@ PoolSet::~PoolSet() {
   // The controls read `pools_` until they have stopped.
   Pools stopping;
   const absl::MutexLock lock(&mutex_);
+  store_ = nullptr;
   std::swap(stopping, pools_);
 }
 
@@ -63,8 +65,9 @@ absl::StatusOr<std::shared_ptr<const BackendCredentials>> PoolSet::LoadCredentia
 }
 
 absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options, const Pools& prepared,
-                                               bool serves_keys) const {
-  Pool pool{options};
+                                               const PoolOptions* data_pool,
+                                               const PoolOptions* store) const {
+  Pool pool{options, &options == store ? kSharedStoreName : options.control.pool};
   ControlOptions& control = pool.options.control;
   BackendAccess& access = control.monitor.access;
   const Pool* const existing = pools_.Find(control.pool);
@@ -75,7 +78,11 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options, const
   control.resources = resources_;
   control.monitor.health_check.metadata[kBalancerIdKey] = options_.proxy.balancer_id;
   control.monitor.addresses = addresses_;
-  if (serves_keys) control.monitor.balancer_url = options_.proxy.announced_url;
+  if (&options == data_pool) control.monitor.balancer_url = options_.proxy.announced_url;
+  if (&options == store) control.monitor.balancer_name = options_.name;
+  if (store != nullptr) control.overrides.reset();
+  if (store != nullptr && shared_settings_)
+    control.overrides = SelectOverrides(*shared_settings_, pool.shared_name, control);
   pool.tls.server_name = access.tls_server_name;
   pool.tls.authority = access.authority;
   pool.tls.has_client_certificate = !options.tls.certificate.empty();
@@ -148,8 +155,10 @@ absl::Status PoolSet::CheckHandover(const Pools& pools, const RouteTable& routes
   return absl::OkStatus();
 }
 
-absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const RouteTable& routes) {
+absl::StatusOr<PoolSet::Pools> PoolSet::PrepareAll(const std::vector<PoolOptions>& pools,
+                                                   const RouteTable& routes) const {
   const PoolOptions* const data_pool = FindDataPool(routes, pools);
+  const PoolOptions* const store = FindStorePool(routes, pools);
   std::set<std::string> stores;
   for (const PoolOptions& options : pools) {
     if (options.control.seeds.registry) stores.insert(options.control.seeds.registry->pool);
@@ -157,7 +166,7 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   Pools next;
   for (const PoolOptions& options : pools) {
     const std::string& name = options.control.pool;
-    absl::StatusOr<Pool> prepared = Prepare(options, next, /*serves_keys=*/&options == data_pool);
+    absl::StatusOr<Pool> prepared = Prepare(options, next, data_pool, store);
     if (!prepared.ok()) return WithPoolName(name, prepared.status());
     Pool& pool = next.Add(*std::move(prepared));
     if (!stores.contains(name)) continue;
@@ -166,15 +175,26 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
   }
   RETURN_IF_ERROR(AwaitNewPools(next));
   RETURN_IF_ERROR(CheckHandover(next, routes));
+  return next;
+}
+
+absl::Status PoolSet::Check(const std::vector<PoolOptions>& pools, const RouteTable& routes) const {
+  return PrepareAll(pools, routes).status();
+}
+
+absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const RouteTable& routes) {
+  ASSIGN_OR_RETURN(Pools next, PrepareAll(pools, routes));
+  const PoolOptions* const data_pool = FindDataPool(routes, pools);
+  const PoolOptions* const store = FindStorePool(routes, pools);
 
   routes_.CarryRatesOverTo(routes);
   data_pool_ = options_.console_data.enabled && data_pool != nullptr ? data_pool->control.pool : "";
   absl::ReleasableMutexLock lock(&mutex_);
   routes_ = routes;
   route_report_ = nullptr;
+  store_ = store != nullptr ? next.Find(store->control.pool)->control : nullptr;
   const Pools previous = std::exchange(pools_, std::move(next));
   lock.Release();  // The steps below wait for other threads, which must not delay Sources().
-  if (proxy_ == nullptr) return absl::OkStatus();
 
   // The proxy must receive the routes, the TLS settings and the new backends in one step.
   // Synod clusters come last, so that a failover does not wait for thousands of generic pools.
@@ -183,14 +203,45 @@ absl::Status PoolSet::Configure(const std::vector<PoolOptions>& pools, const Rou
       if (pool.options.control.generic == is_generic) pool.control->SetPublishCallback(nullptr);
     }
     for (const Pool& pool : pools_) {
-      if (pool.options.control.generic == is_generic)
+      if (pool.options.control.generic == is_generic && previous.Find(pool.options.control.pool))
         pool.control->Reconfigure(pool.options.control);
     }
   }
+  if (proxy_ == nullptr) return absl::OkStatus();
   proxy_.load()->SetRouting(routing());
   admin_proxy_->SetRouting(admin_routing());
   PublishViews();
+  AwaitWorkers();
   return absl::OkStatus();
+}
+
+void PoolSet::SetOverrides(const cluster::v1::SharedSettings& settings) {
+  shared_settings_ = settings;
+  for (Pool& pool : pools_) {
+    ControlOptions& control = pool.options.control;
+    const OverridesByShard overrides = SelectOverrides(settings, pool.shared_name, control);
+    const std::optional<OverridesByShard> previous = std::exchange(control.overrides, overrides);
+    // Only a pool with owners cares whether it has no overrides, or does not know them.
+    const bool was_waiting = !previous && control.registry_mode() != RegistryMode::kPool;
+    if (was_waiting || previous.value_or(OverridesByShard()) != overrides)
+      pool.control->Reconfigure(control);
+  }
+  AwaitWorkers();
+}
+
+void PoolSet::AwaitWorkers() const {
+  if (const Proxy* const proxy = proxy_.load()) proxy->AwaitWorkers();
+}
+
+std::shared_ptr<const Control> PoolSet::store() const {
+  const absl::MutexLock lock(&mutex_);
+  return store_;
+}
+
+void PoolSet::Report(cluster::v1::BalancerReport& report) const {
+  const absl::MutexLock lock(&mutex_);
+  for (const Pool& pool : pools_)
+    ReportPool(*pool.control, pool.shared_name, pool.options.control.settings, report);
 }
 
 void PoolSet::ReconnectAfterCaRemovals() {
@@ -215,7 +266,10 @@ Routing PoolSet::routing() const {
 
 Routing PoolSet::admin_routing() const {
   const Pool* const pool = pools_.Find(data_pool_);
-  return pool == nullptr ? Routing() : Routing::To({pool->control->view(), pool->tls});
+  if (pool == nullptr) return {};
+  Routing routing = Routing::To({pool->control->view(), pool->tls});
+  routing.routes.CopyClusterAccess(routes_);
+  return routing;
 }
 
 void PoolSet::Attach(Proxy* proxy, Proxy* admin_proxy) {
@@ -295,7 +349,8 @@ StateSource PoolSet::MakeSource(const std::shared_ptr<Control>& control,
           .routes = [this] { return ReportRoutes()->all(); },
           .own_routes = [this, name] { return ReportRoutes()->Of(name); },
           .cluster_traffic = cluster_traffic.get(),
-          .shard_diagnosis = [control] { return control->DiagnoseWithoutShards(); }};
+          .shard_diagnosis = [control] { return control->DiagnoseWithoutShards(); },
+          .awaits_routes = routes_.is_pending};
 }
 
 std::shared_ptr<const RouteReport> PoolSet::ReportRoutes() const {

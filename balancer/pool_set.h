@@ -1,12 +1,13 @@
 // The running pools of the balancer. Each has a control and a traffic history.
 //
-// Thread safety: Sources() is thread-safe. The other methods must be called from one thread.
+// Thread safety: the methods that say so are thread-safe. The others must run one at a time.
 #ifndef SYNOD_BALANCER_POOL_SET_H_
 #define SYNOD_BALANCER_POOL_SET_H_
 
 #include <atomic>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -15,6 +16,7 @@
 #include "balancer/admin/state.h"
 #include "balancer/config/options.h"
 #include "common/tls/certificates.h"
+#include "synod/cluster/v1/balancers.pb.h"
 
 namespace synod::balancer {
 
@@ -29,6 +31,18 @@ class PoolSet {
   // nothing. The routes take effect once each new pool has a ready backend, or after a few seconds.
   absl::Status Configure(const std::vector<PoolOptions>& pools, const RouteTable& routes);
 
+  // Returns the error that Configure() would return, and changes nothing.
+  absl::Status Check(const std::vector<PoolOptions>& pools, const RouteTable& routes) const;
+  // Applies the overrides to the current and future pools. Like Configure(), returns once all
+  // workers obey.
+  void SetOverrides(const cluster::v1::SharedSettings& settings);
+  void AwaitWorkers() const;  // See Proxy::AwaitWorkers(). Thread-safe.
+
+  // Returns the cluster that keeps the shared settings, or null if there is none. Thread-safe.
+  std::shared_ptr<const Control> store() const;
+  // Adds all pools to `report`. Thread-safe.
+  void Report(cluster::v1::BalancerReport& report) const;
+
   // Returns the current routes and views for the client port.
   Routing routing() const;
   // Returns the routing of the admin port, which is empty without --console-data.
@@ -37,7 +51,7 @@ class PoolSet {
   // Publishes the views and all later changes to the proxies, which must outlive the set.
   void Attach(Proxy* proxy, Proxy* admin_proxy);
 
-  // Records the outcome of the latest reload, for the verdict and the metrics.
+  // Records the outcome of the latest reload, for the verdict and the metrics. Thread-safe.
   void SetReloadStatus(const absl::Status& status);
 
   // Replaces the control plane's connections in each pool that has stopped
@@ -48,6 +62,7 @@ class PoolSet {
   void UpdateTraffic();
 
   // See PoolSources. A source keeps its pool alive. The shards of a pool follow that pool.
+  // Thread-safe.
   std::vector<StateSource> Sources() const;
 
   // Returns a resolver for the proxies, which shares the known addresses with the monitors.
@@ -60,6 +75,7 @@ class PoolSet {
  private:
   struct Pool {
     PoolOptions options;
+    std::string shared_name = {};  // See shared_overrides.h.
     BackendTls tls = {};
     uint64_t ca_removal_count = 0;  // That of `tls.context` when the credentials were created.
     std::shared_ptr<TrafficHistory> traffic = {};
@@ -85,10 +101,13 @@ class PoolSet {
     std::map<std::string, size_t> indexes_;
   };
 
+  // Returns the pools for a configuration, of which the new ones are running, or an error.
+  absl::StatusOr<Pools> PrepareAll(const std::vector<PoolOptions>& pools,
+                                   const RouteTable& routes) const;
   // Starts a new pool, or checks the options of an existing one without applying them.
-  // `serves_keys` is true for the pool to which the routes send etcd's clients.
+  // `data_pool` is the pool to which the routes send etcd's clients. It and `store` may be null.
   absl::StatusOr<Pool> Prepare(const PoolOptions& options, const Pools& prepared,
-                               bool serves_keys) const;
+                               const PoolOptions* data_pool, const PoolOptions* store) const;
   // Returns null if `files` is empty. Pools with the same files share their credentials.
   absl::StatusOr<std::shared_ptr<const BackendCredentials>> LoadCredentials(
       const TlsFiles& files, const Pool* existing, const Pools& prepared) const;
@@ -115,6 +134,7 @@ class PoolSet {
   std::atomic<Proxy*> proxy_ = nullptr;
   Proxy* admin_proxy_ = nullptr;
   RouteTable routes_;
+  std::optional<cluster::v1::SharedSettings> shared_settings_;  // Unset until they have been read.
   MonotonicTime next_traffic_time_ = MonotonicTime::InfinitePast();
   std::string data_pool_;  // The pool of the data page. Empty if there is none.
   mutable absl::Mutex shard_traffic_mutex_;
@@ -124,6 +144,7 @@ class PoolSet {
   mutable absl::Mutex mutex_;
   std::string reload_error_;
   Pools pools_;
+  std::shared_ptr<const Control> store_;
   // Every pool's diagnosis needs the routes, so all of them share one reading. May be null.
   mutable std::shared_ptr<const RouteReport> route_report_;
   mutable MonotonicTime route_report_time_;

@@ -1,7 +1,11 @@
-// The changes that an operator can make to a running balancer. The gRPC admin service and the
-// console both use this class, which writes an audit record for every attempt.
+// The changes that an operator can make to the balancers. The gRPC admin service and the console
+// both use this class, which writes an audit record for every attempt.
 //
-// Thread-safe.
+// A change is stored in the cluster, and returns once every balancer has applied it, or after a few
+// seconds. It applies only to this balancer if the caller asks for that, or if there is no cluster
+// that could store it.
+//
+// Thread-safe. All methods may block.
 #ifndef SYNOD_BALANCER_ADMIN_ADMIN_ACTIONS_H_
 #define SYNOD_BALANCER_ADMIN_ADMIN_ACTIONS_H_
 
@@ -11,18 +15,13 @@
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
+#include "balancer/admin/settings_editor.h"
 #include "balancer/admin/state.h"
 #include "balancer/control/control.h"
 #include "common/log/audit_record.h"
 #include "common/log/logger.h"
 
 namespace synod::balancer {
-
-struct AdminCaller {
-  absl::string_view interface;  // "grpc" or "console".
-  std::string address;
-  std::string certificate;  // The common name in the verified client certificate, if any.
-};
 
 // The arguments of Control::ChangeWeights() for one pool.
 struct WeightChange {
@@ -33,23 +32,34 @@ struct WeightChange {
 
 class AdminActions {
  public:
-  using Result = absl::StatusOr<std::vector<StateSource>>;  // The pools that were changed.
+  struct Outcome {
+    std::vector<StateSource> pools = {};  // The pools that were changed.
+    v1::BalancerList balancers = {};
+  };
+  using Result = absl::StatusOr<Outcome>;
 
-  // `log` must outlive this object.
-  AdminActions(PoolSources pools, Logger* log) : pools_(std::move(pools)), log_(log) {}
+  // The pointers must outlive this object.
+  AdminActions(PoolSources pools, SettingsFollower* follower, Logger* log, const Clock* clock)
+      : pools_(std::move(pools)), follower_(follower), log_(log), clock_(clock) {}
 
-  // These methods block and fail like the methods of Control with the same names. For the meaning
-  // of `pool`, see admin.proto.
-  Result SetPolicy(const AdminCaller& caller, const std::string& pool,
-                   const std::string& policy) const;
-  Result SetWeights(const AdminCaller& caller, const std::string& pool,
-                    const WeightMap& weights) const;
-  // If one of the changes is invalid, applies none of them.
-  Result ChangeWeights(const AdminCaller& caller, const std::vector<WeightChange>& changes) const;
-  Result SetDrained(const AdminCaller& caller, const std::string& pool, const std::string& backend,
-                    bool drained) const;
-  Result AdoptCluster(const AdminCaller& caller, const std::string& pool,
-                      const std::string& uuid) const;
+  // These methods implement the RPCs of the same names in admin.proto.
+  Result SetPolicy(const AdminCaller& caller, const v1::SetPolicyRequest& request) const;
+  Result SetWeights(const AdminCaller& caller, const v1::SetWeightsRequest& request) const;
+  Result Drain(const AdminCaller& caller, const v1::DrainRequest& request) const;
+  Result Undrain(const AdminCaller& caller, const v1::DrainRequest& request) const;
+  Result Reset(const AdminCaller& caller, const v1::ResetRequest& request) const;
+  Result AdoptCluster(const AdminCaller& caller, const v1::AdoptClusterRequest& request) const;
+  Result ForgetBalancer(const AdminCaller& caller, const v1::ForgetBalancerRequest& request) const;
+  Result ApplyRoutes(const AdminCaller& caller, const v1::ApplyRoutesRequest& request) const;
+  absl::StatusOr<v1::StoredRoutes> GetRoutes(const AdminCaller& caller,
+                                             const v1::GetRoutesRequest& request) const;
+  absl::StatusOr<v1::BalancerList> GetDrain(const AdminCaller& caller,
+                                            const v1::DrainRequest& request) const;
+  v1::BalancerList ListBalancers(const AdminCaller& caller) const;
+
+  // Keeps the weights that `changes` does not name. If one change is invalid, applies none.
+  Result ChangeWeights(const AdminCaller& caller, const std::vector<WeightChange>& changes,
+                       bool is_local) const;
 
   // Writes an audit record and returns `status`. Call this method directly for a request that is
   // rejected before it reaches one of the methods above.
@@ -57,14 +67,28 @@ class AdminActions {
                      AuditRecord::Details details, absl::Status status) const;
 
  private:
+  using Pools = absl::StatusOr<std::vector<StateSource>>;
+
+  // One change, in its local and its shared form.
+  struct Change {
+    absl::string_view action;  // For the audit log, like `details`.
+    AuditRecord::Details details;
+    bool is_local;
+    Pools pools;  // The pools that it applies to, or why it is invalid.
+    absl::FunctionRef<absl::Status(const StateSource&)> apply_locally;
+    absl::FunctionRef<absl::Status(const SharedSnapshot&, cluster::v1::SharedSettings&)> store;
+  };
+
   // Returns the pools that a change applies to. `backend` is empty for a change to a whole pool.
-  Result SelectPools(const std::string& pool, const std::string& backend = "") const;
-  // Runs and audits `change` for each pool, and stops at the first error.
-  Result Apply(const AdminCaller& caller, absl::string_view action, AuditRecord::Details details,
-               Result pools, absl::FunctionRef<absl::Status(Control&)> change) const;
+  Pools SelectPools(const std::string& pool, const std::string& backend = "") const;
+  Result Run(const AdminCaller& caller, const Change& change) const;
+  Result RunLocally(const AdminCaller& caller, const Change& change, SettingsEditor& editor,
+                    const std::string& reason) const;
 
   const PoolSources pools_;
+  SettingsFollower* const follower_;
   Logger* const log_;
+  const Clock* const clock_;
 };
 
 }  // namespace synod::balancer

@@ -17,6 +17,7 @@
 #include "absl/memory/memory.h"
 #include "common/base/escaping.h"
 #include "common/base/status_macros.h"
+#include "common/etcd/metadata.h"
 #include "common/grpc/grpc_headers.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 
@@ -28,7 +29,7 @@ namespace proto = synod::balancer::v1;
 // gRPC's synchronous API uses one thread per in-flight call.
 constexpr int kMaxAdminThreads = 32;
 constexpr int kMaxConcurrentCalls = 256;
-constexpr int kMaxRequestBytes = 64 << 10;
+constexpr int kMaxRequestBytes = 2 << 20;  // Leaves room for a clear error about large routes.
 
 AdminCaller CallerOf(const grpc::ServerContext& context) {
   const auto get = [&metadata = context.client_metadata()](const char* key) {
@@ -36,7 +37,12 @@ AdminCaller CallerOf(const grpc::ServerContext& context) {
     return found == metadata.end() ? ""
                                    : PercentDecode({found->second.data(), found->second.size()});
   };
-  return {"grpc", get(kCallerAddressKey), get(kCallerCertificateKey)};
+  return {"grpc",
+          get(kCallerAddressKey),
+          get(kCallerCertificateKey),
+          get(etcd::kOperatorUserKey),
+          get(etcd::kOperatorPasswordKey),
+          get(etcd::kTokenKey)};
 }
 
 // Implements the Admin service. It uses gRPC's synchronous API because admin calls are rare, and
@@ -48,52 +54,85 @@ class AdminService final : public proto::Admin::Service {
 
   grpc::Status GetState(grpc::ServerContext*, const proto::GetStateRequest* request,
                         proto::State* state) override {
-    if (request->pool().empty()) return RespondWithState(pools_(), state);
+    if (request->pool().empty()) return Respond(AdminActions::Outcome{pools_()}, state);
     const absl::StatusOr<StateSource> pool = FindPoolOrRoot(pools_(), request->pool());
-    if (!pool.ok()) return RespondWithState(pool.status(), state);
-    return RespondWithState(std::vector{*pool}, state);
+    return pool.ok() ? Respond(AdminActions::Outcome{{*pool}}, state) : ToGrpc(pool.status());
   }
 
   grpc::Status SetPolicy(grpc::ServerContext* context, const proto::SetPolicyRequest* request,
-                         proto::State* state) override {
-    return RespondWithState(
-        actions_.SetPolicy(CallerOf(*context), request->pool(), request->policy()), state);
+                         proto::State* response) override {
+    return Respond(actions_.SetPolicy(CallerOf(*context), *request), response);
   }
 
   grpc::Status SetWeights(grpc::ServerContext* context, const proto::SetWeightsRequest* request,
-                          proto::State* state) override {
-    return RespondWithState(
-        actions_.SetWeights(CallerOf(*context), request->pool(),
-                            {request->weights().begin(), request->weights().end()}),
-        state);
+                          proto::State* response) override {
+    return Respond(actions_.SetWeights(CallerOf(*context), *request), response);
   }
 
   grpc::Status Drain(grpc::ServerContext* context, const proto::DrainRequest* request,
-                     proto::State* state) override {
-    return RespondWithState(
-        actions_.SetDrained(CallerOf(*context), request->pool(), request->backend(), true), state);
+                     proto::State* response) override {
+    return Respond(actions_.Drain(CallerOf(*context), *request), response);
   }
 
   grpc::Status Undrain(grpc::ServerContext* context, const proto::DrainRequest* request,
-                       proto::State* state) override {
-    return RespondWithState(
-        actions_.SetDrained(CallerOf(*context), request->pool(), request->backend(), false), state);
+                       proto::State* response) override {
+    return Respond(actions_.Undrain(CallerOf(*context), *request), response);
+  }
+
+  grpc::Status GetDrain(grpc::ServerContext* context, const proto::DrainRequest* request,
+                        proto::BalancerList* response) override {
+    return Respond(actions_.GetDrain(CallerOf(*context), *request), response);
+  }
+
+  grpc::Status Reset(grpc::ServerContext* context, const proto::ResetRequest* request,
+                     proto::State* response) override {
+    return Respond(actions_.Reset(CallerOf(*context), *request), response);
+  }
+
+  grpc::Status ForgetBalancer(grpc::ServerContext* context,
+                              const proto::ForgetBalancerRequest* request,
+                              proto::State* response) override {
+    return Respond(actions_.ForgetBalancer(CallerOf(*context), *request), response);
+  }
+
+  grpc::Status GetRoutes(grpc::ServerContext* context, const proto::GetRoutesRequest* request,
+                         proto::StoredRoutes* response) override {
+    return Respond(actions_.GetRoutes(CallerOf(*context), *request), response);
+  }
+
+  grpc::Status ApplyRoutes(grpc::ServerContext* context, const proto::ApplyRoutesRequest* request,
+                           proto::State* response) override {
+    return Respond(actions_.ApplyRoutes(CallerOf(*context), *request), response);
   }
 
   grpc::Status AdoptCluster(grpc::ServerContext* context, const proto::AdoptClusterRequest* request,
-                            proto::State* state) override {
-    return RespondWithState(
-        actions_.AdoptCluster(CallerOf(*context), request->pool(), request->cluster_uuid()), state);
+                            proto::State* response) override {
+    return Respond(actions_.AdoptCluster(CallerOf(*context), *request), response);
+  }
+
+  grpc::Status ListBalancers(grpc::ServerContext* context, const proto::ListBalancersRequest*,
+                             proto::BalancerList* response) override {
+    *response = actions_.ListBalancers(CallerOf(*context));
+    return grpc::Status::OK;
   }
 
  private:
-  grpc::Status RespondWithState(const AdminActions::Result& pools, proto::State* state) {
-    if (const absl::Status& status = pools.status(); !status.ok()) {
-      // Abseil and gRPC status codes have the same numeric values.
-      return {static_cast<grpc::StatusCode>(status.code()), std::string(status.message())};
-    }
-    for (const StateSource& pool : *pools)
-      FillState(pool, &pool == &pools->front() ? state : state->add_other_pools());
+  // Abseil and gRPC status codes have the same numeric values.
+  static grpc::Status ToGrpc(const absl::Status& status) {
+    return {static_cast<grpc::StatusCode>(status.code()), std::string(status.message())};
+  }
+
+  template <class Response>
+  static grpc::Status Respond(const absl::StatusOr<Response>& result, Response* response) {
+    if (result.ok()) *response = *result;
+    return ToGrpc(result.status());
+  }
+
+  static grpc::Status Respond(const AdminActions::Result& result, proto::State* state) {
+    if (!result.ok()) return ToGrpc(result.status());
+    for (const StateSource& pool : result->pools)
+      FillState(pool, &pool == &result->pools.front() ? state : state->add_other_pools());
+    if (result->balancers.ByteSizeLong() > 0) *state->mutable_balancers() = result->balancers;
     return grpc::Status::OK;
   }
 

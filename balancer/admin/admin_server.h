@@ -1,8 +1,8 @@
 // The gRPC admin listener. It serves synod.balancer.v1.Admin and the standard health, reflection
 // (v1alpha) and channelz services.
 //
-// Any connected client can reconfigure the balancer, so the listener binds to the loopback
-// interface by default.
+// Unless the cluster has authentication, any connected client can reconfigure the balancers, so the
+// listener binds to the loopback interface by default.
 //
 // The gRPC server does not listen on the port itself, because the gRPC library cannot limit the
 // number of connections and would need a separate TLS configuration. Instead, a Proxy accepts the

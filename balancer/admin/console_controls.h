@@ -5,9 +5,11 @@
 //   POST /control/drain?backend=NAME
 //   POST /control/undrain?backend=NAME
 //
-// The optional parameter `pool` selects a pool. With `replaces`, the backends that neither
-// parameter lists keep their weights. One request changes the weights of several pools, or of none
-// if it is invalid, by repeating `pool`, `weights` and `replaces` for each.
+// The optional parameter `pool` selects a pool, and `local` limits the change to this balancer. The
+// headers synod-user and synod-password carry a login, as in admin.proto. With `replaces`, the
+// backends that neither parameter lists keep their weights. One request changes the weights of
+// several pools, or of none if it is invalid, by repeating `pool`, `weights` and `replaces` for
+// each.
 //
 // Any web page can make a browser send such a request, even with the user's client certificate. A
 // request is therefore accepted only if its Origin header, which a page cannot forge, names this
@@ -30,6 +32,9 @@ namespace synod::balancer {
 
 // Returns PermissionDenied if a page of another site may have sent the request.
 absl::Status CheckSentByConsole(const HeaderList& headers, const AllowedHosts& hosts);
+
+// Returns the handler of /balancers, which serves AdminActions::ListBalancers() as JSON.
+HttpHandler MakeBalancerListHandler(AdminActions actions);
 
 class ConsoleControls {
  public:

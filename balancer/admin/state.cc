@@ -72,6 +72,11 @@ nlohmann::json ToJsonOrNull(const std::optional<T>& value) {
 // Returns what determines the share of a ready backend.
 std::string ExplainShare(const View& view, const Backend& backend, const ProxyCounters& counters) {
   if (backend.state != BackendState::kReady) return "";
+  if (view.ownership) {
+    const bool is_owner = std::ranges::binary_search(view.ownership->owners, backend.address);
+    if (view.ownership->is_elected) return is_owner ? "has won the election" : "standby";
+    return is_owner ? "" : "owns no keys";
+  }
   std::vector<std::string> reasons;
   if (&backend == view.ConfirmedLeader() && view.write_routing == WriteRouting::kLeader)
     reasons.push_back("receives all writes");
@@ -456,6 +461,9 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
       {"policies", PolicyNames()},
       {"static_weights", view.static_weights},
       {"console_controls", source.console_controls},
+      {"requires_login",
+       std::ranges::any_of(pools,
+                           [](const StateSource& pool) { return pool.view()->auth_enabled; })},
       {"console_data", source.console_data},
       {"write_routing", std::string(WriteRoutingName(view.write_routing))},
       {"zone", view.zone},
@@ -507,6 +515,23 @@ std::string StateJson(const StateSource& source, const std::vector<StateSource>&
   if (!view.shards.empty()) state["sharding"] = ShardingJson(view, pools);
   if (view.generic) RemoveClusterFields(state);
   return Serialize(state, /*indent=*/2);
+}
+
+std::string BalancerListJson(const v1::BalancerList& list) {
+  nlohmann::json balancers = nlohmann::json::array();
+  for (const v1::Balancer& balancer : list.balancers()) {
+    balancers.push_back(
+        {{"name", balancer.name()},
+         {"release", balancer.release()},
+         {"shortfall", balancer.shortfall()},
+         {"differences", std::vector<std::string>(std::from_range, balancer.differences())},
+         {"routes_version", balancer.routes_version()}});
+  }
+  return Serialize({{"balancers", std::move(balancers)},
+                    {"overrides", std::vector<std::string>(std::from_range, list.overrides())},
+                    {"local_reason", list.local_reason()},
+                    {"error", list.error()}},
+                   /*indent=*/2);
 }
 
 std::string HistoryJson(const StateSource& source, const std::vector<StateSource>& pools,

@@ -38,6 +38,7 @@ struct StateSource {
   const TrafficHistory* cluster_traffic = nullptr;
   // The diagnosis of the pool's own shard. For a root, `diagnosis` covers all shards.
   std::function<cluster::v1::Diagnosis()> shard_diagnosis = diagnosis;
+  bool awaits_routes = false;  // The balancer uses stored routes, and has none yet.
 };
 
 // Returns the sources of all pools, of which there is at least one. The first pool is the one to
@@ -68,6 +69,9 @@ void FillState(const StateSource& source, v1::State* state);
 // The root of a sharded cluster also has `sharding`, whose prefixes are escaped as in C.
 // Its `diagnosis` and `proxy` cover all shards. `shard` is set if they cover only one of several.
 std::string StateJson(const StateSource& source, const std::vector<StateSource>& pools);
+
+// Returns the JSON object served at /balancers.
+std::string BalancerListJson(const v1::BalancerList& list);
 
 // Returns the JSON object served at /history. It contains the traffic samples and the timeline,
 // which for a root cover all shards.

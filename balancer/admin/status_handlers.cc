@@ -62,6 +62,8 @@ bool CanServe(const Backend& backend) {
 HttpResponse ReadinessResponse(const std::vector<StateSource>& pools, bool draining,
                                std::atomic<bool>& has_read_registries) {
   if (draining) return {.status = 503, .body = "draining: the balancer is shutting down\n"};
+  if (pools.front().awaits_routes)
+    return {.status = 503, .body = "no stored routes have been applied; see synodctl lb status\n"};
   for (const StateSource& pool : pools) {
     if (has_read_registries || pool.control == nullptr || !pool.control->AwaitsRegistry()) continue;
     return {.status = 503,

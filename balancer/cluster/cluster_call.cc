@@ -18,6 +18,7 @@ namespace {
 // These stages run once per call.
 constexpr auto kClusterRequestStages = std::to_array<RequestStage>({
     CheckProtocol,
+    CheckAccess,
     RejectInternalMethods,
     LimitRate,
     DescribeClient,

@@ -1,14 +1,22 @@
 #include "balancer/config/options.h"
 
+#include <unistd.h>
+
 #include <algorithm>
+#include <array>
+#include <climits>
 #include <set>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "balancer/config/route_options.h"
+#include "balancer/config/stored_routes.h"
 #include "balancer/policies/policy.h"
 #include "balancer/proxy/flow_window.h"
+#include "common/base/bytes.h"
+#include "common/base/escaping.h"
+#include "common/base/sha256.h"
 #include "common/base/status_macros.h"
 #include "common/config/reload.h"
 #include "common/limits/resource_limits.h"
@@ -33,8 +41,10 @@ struct FlagValues {
   std::string console_data_clients;
   PoolFlagValues default_pool;
   PoolFlagValues etcd_pool;
-  std::string pools;   // JSON.
-  std::string routes;  // JSON.
+  std::string pools;         // JSON.
+  std::string routes;        // JSON.
+  std::string tls_profiles;  // JSON.
+  bool stored_routes = false;
   bool watch_config_file = false;
   std::string allowed_clients;
   std::string trusted_proxies;
@@ -276,6 +286,12 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.AddStructured("routes", &values->routes,
                       "List that assigns services and methods to pools, with timeouts and retry or "
                       "hedging policies as in gRPC's service config");
+  flags.Add("stored-routes", &values->stored_routes,
+            "Take the pools and routes of your services from the Synod cluster, where 'synodctl lb "
+            "apply' stores them");
+  flags.AddStructured("tls-profiles", &values->tls_profiles,
+                      "Map from names to the keys backend-trusted-ca-file, backend-cert-file and "
+                      "backend-key-file, for pools that set tls-profile");
   flags.Add("service-listen=HOST:PORT", &values->service_listen,
             "Second address for clients, which reaches the generic pools but no Synod cluster");
   flags.Add("watch-config-file", &values->watch_config_file,
@@ -319,8 +335,8 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("admin-listen=HOST:PORT", &values->admin_listen,
             "Address for the web console, /metrics, /healthz, /readyz and /state");
   flags.Add("console-controls", &values->console_controls,
-            "Let everyone who can connect to --admin-listen change the policy and the weights and "
-            "drain backends in the web console");
+            "Enable changing the policy and the weights and draining backends in the web console, "
+            "which needs a login only if the cluster has authentication");
   flags.Add("console-data", &values->console_data,
             "Enable the web console's read-only data page, where viewers log in as Synod users");
   flags.Add("console-data-clients=LIST", &values->console_data_clients,
@@ -407,12 +423,95 @@ absl::Status ApplyConsoleDataFlags(const FlagValues& values, const HostPort& lis
                    ", or list the trusted addresses in --console-data-clients"));
 }
 
-absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
+// Calls to Synod's API keep the balancer's own routes, so that stored ones can neither divert a
+// login nor block their own rollback. `stored` is null until the balancer has read any.
+absl::Status ApplyStoredRoutes(const FlagValues& values, const StoredRoutesFile* stored,
+                               Options& options) {
+  std::vector<PoolOptions> clusters;
+  std::vector<PoolOptions> services;
+  for (const PoolOptions& pool : options.pools) {
+    if (pool.is_stored || !pool.control.generic)
+      (pool.is_stored ? services : clusters).push_back(pool);
+  }
+  if (clusters.empty())
+    return absl::InvalidArgumentError(
+        "--stored-routes requires a Synod cluster in --backends or --pools");
+
+  if (stored != nullptr &&
+      !(services.empty() && (stored->routes.empty() || stored->routes == "[]"))) {
+    ASSIGN_OR_RETURN(options.routes, ParseRoutes(stored->routes, services, options.warnings));
+  }
+  if (const std::optional<std::string> service = options.routes.FindClusterService()) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("routes: ", *service,
+                     " belongs to Synod's API, whose routes cannot be stored; put them in each "
+                     "balancer's own configuration"));
+  }
+  options.routes.is_pending = stored == nullptr;
+  // Without the flag, the balancer only validates the file, and its own routes do not matter.
+  if (!values.stored_routes) return absl::OkStatus();
+
+  absl::StatusOr<RouteTable> own = ParseRoutes(values.routes, clusters, options.warnings);
+  if (!own.ok()) {
+    return absl::InvalidArgumentError(absl::StrCat(
+        own.status().message(),
+        "; with --stored-routes, the balancer's own routes lead only to Synod clusters"));
+  }
+  options.routes.ReserveClusterApi(*std::move(own));
+  return absl::OkStatus();
+}
+
+absl::Status ApplyRoutingFlags(const FlagValues& values, const StoredRoutesFile* stored,
+                               Options& options) {
+  ASSIGN_OR_RETURN(options.pools,
+                   ParsePools(values.default_pool, values.pools, values.tls_policy,
+                              {values.tls_profiles, stored != nullptr ? stored->pools : ""}));
+  options.uses_stored_routes = values.stored_routes;
+  if (values.stored_routes || stored != nullptr) {
+    RETURN_IF_ERROR(ApplyStoredRoutes(values, stored, options));
+  } else {
+    ASSIGN_OR_RETURN(options.routes, ParseRoutes(values.routes, options.pools, options.warnings));
+  }
+
+  if (options.routes.needs_certificates() && values.client_tls.files.trusted_ca.empty()) {
+    return absl::InvalidArgumentError(
+        "routes: allow names callers, but the balancer verifies no client certificates; set "
+        "--cert-file, --key-file and --trusted-ca-file");
+  }
+  return absl::OkStatus();
+}
+
+// Leaves out what may differ on purpose, such as zones, paths and the seeds of a cluster.
+uint64_t DigestRouting(const FlagValues& values, const std::vector<PoolOptions>& pools) {
+  Sha256 hash;
+  hash.Add(values.routes);
+  for (const PoolOptions& pool : pools) {
+    const ControlOptions& control = pool.control;
+    hash.Add(absl::StrJoin(
+        {control.pool, control.settings.policy, FormatWeights(control.settings.weights),
+         control.settings.hash_metadata_key, std::string(control.is_exclusive ? "exclusive" : ""),
+         control.generic ? control.seeds.Source() + absl::StrJoin(control.seeds.addresses, ",")
+                         : ""},
+        "\n"));
+  }
+  return ReadBigEndian<uint64_t>(hash.Finish());
+}
+
+std::string NameBalancer(const HostPort& listen) {
+  std::array<char, HOST_NAME_MAX + 1> host{};
+  gethostname(host.data(), HOST_NAME_MAX);
+  const std::string name = EscapeForDisplay(host.data());
+  if (IsWildcardAddress(listen.host)) return absl::StrCat(name, ":", listen.port);
+  return absl::StrCat(name, "/", EscapeForDisplay(listen.ToString()));
+}
+
+absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values,
+                                         const StoredRoutesFile* stored = nullptr) {
   Options options;
   absl::Status status;
   options.proxy = values.proxy;
-  ASSIGN_OR_RETURN(options.pools, ParsePools(values.default_pool, values.pools, values.tls_policy));
-  ASSIGN_OR_RETURN(options.routes, ParseRoutes(values.routes, options.pools, options.warnings));
+  RETURN_IF_ERROR(ApplyRoutingFlags(values, stored, options));
+  options.routing_digest = DigestRouting(values, options.pools);
   RETURN_IF_ERROR(ApplyEtcdFlags(values, options.pools));
   HostPort listen_address;
   AssignOrRecordError("listen", ParseHostPort(values.listen), listen_address, status);
@@ -455,6 +554,7 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   }
   RETURN_IF_ERROR(CheckCertificateIsNotLent(options, listen_address, service_address));
   options.console_controls = values.console_controls;
+  options.name = NameBalancer(listen_address);
   options.proxy.listen = listen_address.ToString();
   if (options.proxy.advertised_urls.empty() && listen_address.port != 0) {
     options.proxy.announced_url =
@@ -493,11 +593,22 @@ std::vector<std::string> FindWarnings(const Options& options) {
           "--weights has no effect under the ", policy,
           " policy, except for weight 0; only weighted and least_request use weights"));
     }
-    if (!used_pools.contains(control.pool)) warn("no route sends calls to this pool");
+    const bool may_be_used = options.routes.is_pending && !control.seeds.registry;
+    if (!used_pools.contains(control.pool) && !may_be_used)
+      warn("no route sends calls to this pool");
   }
   for (const auto& [key, overridden] : options.snapshot.overridden_keys)
     warnings.push_back(absl::StrCat(overridden.source, " overrides the key \"", key, "\""));
   return warnings;
+}
+
+absl::StatusOr<Options> WithStoredRoutes(FlagValues values, const std::string& text) {
+  ASSIGN_OR_RETURN(const StoredRoutesFile stored, ParseStoredRoutesFile(text));
+  values.console_data &=
+      values.stored_routes;  // Otherwise, the result has no route to the cluster.
+  ASSIGN_OR_RETURN(Options options, OptionsFromFlags(values, &stored));
+  options.warnings = FindWarnings(options);
+  return options;
 }
 
 // A reload applies the pools and the routes. Any other key, including a new one, requires a
@@ -506,7 +617,7 @@ absl::Status CheckOnlyPoolsChange(const ConfigSnapshot& running, const ConfigSna
   const bool keeps_etcd_pool =
       !running.values.at("etcd-endpoints").empty() && !next.values.at("etcd-endpoints").empty();
   return CheckReload(running, next, [keeps_etcd_pool](const std::string& key) {
-    return key == "pools" || key == "routes" || IsPoolFlag(key) ||
+    return key == "pools" || key == "routes" || key == "tls-profiles" || IsPoolFlag(key) ||
            (keeps_etcd_pool && key.starts_with("etcd-"));
   });
 }
@@ -537,6 +648,9 @@ absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv,
       return absl::InvalidArgumentError("--watch-config-file requires --config-file");
     options.watched_file = file->value;
   }
+  options.with_stored_routes = [values](const std::string& text) {
+    return WithStoredRoutes(values, text);
+  };
   options.snapshot = flags.snapshot();
   options.warnings = FindWarnings(options);
   return options;

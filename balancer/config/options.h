@@ -2,6 +2,8 @@
 #ifndef SYNOD_BALANCER_CONFIG_OPTIONS_H_
 #define SYNOD_BALANCER_CONFIG_OPTIONS_H_
 
+#include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
@@ -19,6 +21,7 @@ namespace synod::balancer {
 
 struct Options {
   FlagsOutcome action = FlagsOutcome::kRun;  // If it is kExit, no other field is set.
+  std::string name;  // Identifies the balancer to operators, and stays the same after a restart.
   ProxyOptions proxy;
   HostPort admin_listen;
   HostPort admin_grpc_listen;
@@ -31,6 +34,11 @@ struct Options {
   TlsFiles admin_tls;
   std::vector<PoolOptions> pools;
   RouteTable routes;
+  uint64_t routing_digest = 0;  // Equal on balancers whose own pools and routes are alike.
+  bool uses_stored_routes = false;
+  // Returns these options with the pools and routes of a file for `synodctl lb apply`, or an error
+  // that names the key.
+  std::function<absl::StatusOr<Options>(const std::string& text)> with_stored_routes;
   std::string watched_file;  // The configuration file, if its changes cause a reload.
   LogOptions log;
   std::string access_log_outputs;  // Empty if the access log is disabled.

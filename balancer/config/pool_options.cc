@@ -37,6 +37,9 @@ void AddRoutingFlags(Flags& flags, PoolFlagValues* values) {
             "least_request policies");
   flags.Add("hash-metadata-key=KEY", &values->hash_metadata_key,
             "Request metadata whose value selects the backend under the ring_hash policy");
+  flags.Add("exclusive", &values->exclusive,
+            "Give each key of the ring_hash policy one backend, which all balancers agree on; "
+            "requires a registry");
   flags.AddChoice(
       "write-routing", &values->write_routing, {"leader", "policy"},
       "Whether writes, locks and lease renewals go to the leader or are balanced by --policy");
@@ -101,6 +104,32 @@ absl::Status SetRoutingOptions(const PoolFlagValues& values, ControlOptions& con
   return CheckSettings(settings);
 }
 
+// Requires SetRoutingOptions() to have run.
+absl::Status SetOwnershipOptions(const PoolFlagValues& values, ControlOptions& control) {
+  const std::optional<RegistryTarget>& registry = control.seeds.registry;
+  control.is_exclusive = values.exclusive;
+  if (values.exclusive && (!registry || registry->is_election)) {
+    return absl::InvalidArgumentError(
+        "--exclusive requires a registry, as in etcd:///services/chat, so that all balancers have "
+        "the same backends");
+  }
+  if (values.exclusive && values.policy != "ring_hash")
+    return absl::InvalidArgumentError("--exclusive requires the policy ring_hash");
+  if (control.registry_mode() == RegistryMode::kPool) return absl::OkStatus();
+
+  if (!values.generic)
+    return absl::InvalidArgumentError("--generic is required for an exclusive or elected pool");
+  if (!control.settings.weights.empty()) {
+    return absl::InvalidArgumentError(
+        "--weights does not apply to an exclusive or elected pool, in which the registry alone "
+        "decides");
+  }
+  // No backend can stand in for another.
+  control.ejection.consecutive_failures = 0;
+  control.settings.slow_start = absl::ZeroDuration();
+  return absl::OkStatus();
+}
+
 void AddHealthCheckFlags(Flags& flags, PoolFlagValues* values) {
   HealthCheckOptions& check = values->health_check;
   flags.BeginGroup("Health checks of generic backends");
@@ -149,8 +178,34 @@ absl::Status CheckBackendTls(const TlsFiles& files) {
   return status;
 }
 
+void AddBackendTlsFileFlags(Flags& flags, TlsFiles* files) {
+  flags.Add(
+      "backend-trusted-ca-file=FILE", &files->trusted_ca,
+      "PEM file with the CA that signs the backends' certificates; enables TLS to the backends");
+  flags.Add("backend-cert-file=FILE", &files->certificate,
+            "PEM file with the client certificate to present to the backends");
+  flags.Add("backend-key-file=FILE", &files->key,
+            "PEM file with the private key for --backend-cert-file");
+}
+
+// The TLS settings that all pools share.
+struct SharedTls {
+  TlsPolicy policy;
+  std::map<std::string, TlsFiles> profiles = {};
+};
+
+absl::StatusOr<TlsFiles> SelectTlsFiles(const PoolFlagValues& values, const SharedTls& tls) {
+  if (values.tls_profile.empty()) return values.backend_tls;
+  if (!values.backend_tls.empty())
+    return absl::InvalidArgumentError("--tls-profile conflicts with the pool's own TLS files");
+  const auto profile = tls.profiles.find(values.tls_profile);
+  if (profile != tls.profiles.end()) return profile->second;
+  return absl::InvalidArgumentError(absl::StrCat("--tls-profile: ", QuoteValue(values.tls_profile),
+                                                 " is not in this balancer's tls-profiles"));
+}
+
 absl::StatusOr<PoolOptions> ParsePool(const std::string& name, const PoolFlagValues& values,
-                                      const TlsPolicy& tls_policy) {
+                                      const SharedTls& tls) {
   if (values.backends.empty()) {
     return absl::InvalidArgumentError(
         "--backends is required: host:port,host:port or dns:///name:port");
@@ -163,9 +218,10 @@ absl::StatusOr<PoolOptions> ParsePool(const std::string& name, const PoolFlagVal
   AssignOrRecordError("backends", ParseSeeds(values.backends), control.seeds, status);
   RETURN_IF_ERROR(status);
   RETURN_IF_ERROR(SetRoutingOptions(values, control));
+  RETURN_IF_ERROR(SetOwnershipOptions(values, control));
   ASSIGN_OR_RETURN(control.monitor.health_check, ParseHealthCheck(values));
 
-  const TlsFiles& backend_tls = values.backend_tls;
+  ASSIGN_OR_RETURN(const TlsFiles backend_tls, SelectTlsFiles(values, tls));
   if (backend_tls.certificate.empty() != backend_tls.key.empty()) {
     return absl::InvalidArgumentError(
         "--backend-cert-file and --backend-key-file must be set together");
@@ -174,7 +230,7 @@ absl::StatusOr<PoolOptions> ParsePool(const std::string& name, const PoolFlagVal
     return absl::InvalidArgumentError("--backend-cert-file requires --backend-trusted-ca-file");
   }
   options.tls = backend_tls;
-  options.tls.policy = tls_policy;
+  options.tls.policy = tls.policy;
   if (!options.tls.empty()) RETURN_IF_ERROR(CheckBackendTls(options.tls));
 
   BackendAccess& access = control.monitor.access;
@@ -228,8 +284,48 @@ nlohmann::json NormalizePool(const nlohmann::json& pool) {
   return result;
 }
 
+// `key` names the value in errors.
+absl::StatusOr<nlohmann::json> ParseNamedSettings(absl::string_view key, const std::string& json) {
+  absl::StatusOr<nlohmann::json> document = ParseJsonDocument(json.empty() ? "{}" : json);
+  if (!document.ok())
+    return absl::InvalidArgumentError(absl::StrCat(key, ": ", document.status().message()));
+  if (!document->is_object())
+    return absl::InvalidArgumentError(absl::StrCat(key, ": must be a map from names to settings"));
+  return document;
+}
+
+absl::StatusOr<std::map<std::string, TlsFiles>> ParseTlsProfiles(const std::string& json) {
+  ASSIGN_OR_RETURN(const nlohmann::json named_profiles, ParseNamedSettings("tls-profiles", json));
+  std::map<std::string, TlsFiles> profiles;
+  for (const auto& [name, settings] : named_profiles.items()) {
+    const std::string key = "tls-profiles." + EscapeForDisplay(name);
+    TlsFiles& files = profiles[name];
+    Flags flags("", "", "");
+    AddBackendTlsFileFlags(flags, &files);
+    if (settings.is_object()) RETURN_IF_ERROR(flags.ParseText(NormalizePool(settings).dump(), key));
+    // A pool must not lose TLS because its profile is incomplete.
+    if (files.trusted_ca.empty())
+      return absl::InvalidArgumentError(key +
+                                        ": must be a map with the key \"backend-trusted-ca-file\"");
+  }
+  return profiles;
+}
+
+// Stored routes reach every balancer, whose files and secrets differ.
+absl::Status CheckCanBeStored(const PoolFlagValues& values) {
+  if (!values.generic || !values.backend_user.empty()) {
+    return absl::InvalidArgumentError(
+        "a Synod cluster or a login cannot be stored; define the pool in each balancer's own "
+        "configuration");
+  }
+  if (values.backend_tls.empty()) return absl::OkStatus();
+  return absl::InvalidArgumentError(
+      "a path cannot be stored; set tls-profile to one of the balancers' tls-profiles instead");
+}
+
 absl::StatusOr<PoolOptions> ParseNamedPool(const std::string& name, const nlohmann::json& json,
-                                           const TlsPolicy& tls_policy) {
+                                           const SharedTls& tls, const PoolFlagValues& defaults,
+                                           bool is_stored) {
   const std::string key = "pools." + EscapeForDisplay(name);
   if (!IsPlainName(name) || name == kDefaultPool) {
     return absl::InvalidArgumentError(key +
@@ -238,13 +334,38 @@ absl::StatusOr<PoolOptions> ParseNamedPool(const std::string& name, const nlohma
   }
   if (!json.is_object())
     return absl::InvalidArgumentError(key + ": must be a map with the key \"backends\"");
-  PoolFlagValues values;
-  values.generic = true;
+  PoolFlagValues values = defaults;
   Flags flags("", "", "");
   AddPoolFlags(flags, &values);
   RETURN_IF_ERROR(flags.ParseText(NormalizePool(json).dump(), key));
-  absl::StatusOr<PoolOptions> pool = ParsePool(name, values, tls_policy);
-  return pool.ok() ? pool : WithPoolName(name, pool.status());
+  if (is_stored) RETURN_IF_ERROR(WithPoolName(name, CheckCanBeStored(values)));
+
+  absl::StatusOr<PoolOptions> pool = ParsePool(name, values, tls);
+  if (!pool.ok()) return WithPoolName(name, pool.status());
+  pool->is_stored = is_stored;
+  return pool;
+}
+
+absl::Status AddStoredPools(const nlohmann::json& stored_pools, const SharedTls& tls,
+                            std::vector<PoolOptions>& pools) {
+  // The zone describes the balancer, so a stored pool takes it from the balancer's cluster.
+  PoolFlagValues defaults;
+  defaults.generic = true;
+  for (const PoolOptions& pool : pools) {
+    if (pool.control.generic) continue;
+    if (stored_pools.contains(pool.control.pool) && pool.control.pool != kDefaultPool)
+      return WithPoolName(pool.control.pool, absl::InvalidArgumentError(
+                                                 "the balancer has a Synod cluster of that name"));
+    if (defaults.zone.empty()) defaults.zone = pool.control.settings.zone;
+  }
+
+  std::erase_if(pools,
+                [&](const PoolOptions& pool) { return stored_pools.contains(pool.control.pool); });
+  for (const auto& [name, settings] : stored_pools.items()) {
+    ASSIGN_OR_RETURN(pools.emplace_back(),
+                     ParseNamedPool(name, settings, tls, defaults, /*is_stored=*/true));
+  }
+  return absl::OkStatus();
 }
 
 // Maps each name that a registry's URL may have to the pools that it selects.
@@ -282,7 +403,8 @@ void AddPoolFlags(Flags& flags, PoolFlagValues* values) {
   flags.BeginGroup("Backends");
   flags.Add("backends=LIST", &values->backends,
             "Backends, or seed addresses for member discovery: host:port,host:port or "
-            "dns:///name:port or etcd://[POOL]/PREFIX (required without --pools)");
+            "dns:///name:port or etcd://[POOL]/PREFIX or etcd-election://[POOL]/NAME (required "
+            "without --pools)");
   flags.Add("generic", &values->generic,
             "Proxy any gRPC service: disable member discovery and route all calls according to "
             "--policy");
@@ -298,13 +420,9 @@ void AddPoolFlags(Flags& flags, PoolFlagValues* values) {
   AddRoutingFlags(flags, values);
   AddHealthCheckFlags(flags, values);
   flags.BeginGroup("TLS for backends");
-  flags.Add(
-      "backend-trusted-ca-file=FILE", &values->backend_tls.trusted_ca,
-      "PEM file with the CA that signs the backends' certificates; enables TLS to the backends");
-  flags.Add("backend-cert-file=FILE", &values->backend_tls.certificate,
-            "PEM file with the client certificate to present to the backends");
-  flags.Add("backend-key-file=FILE", &values->backend_tls.key,
-            "PEM file with the private key for --backend-cert-file");
+  AddBackendTlsFileFlags(flags, &values->backend_tls);
+  flags.Add("tls-profile=NAME", &values->tls_profile,
+            "Entry of --tls-profiles to use instead of the three flags above");
   flags.Add("backend-tls-server-name=NAME", &values->backend_tls_server_name,
             "Name in the certificates of backends that have an IP address (default: "
             "--backend-authority, the name in dns:///, or the address), or the SPIFFE ID that all "
@@ -327,7 +445,7 @@ absl::StatusOr<PoolOptions> ParseEtcdPool(PoolFlagValues values, const TlsPolicy
   }
   absl::StrReplaceAll({{"http://", ""}, {"https://", ""}}, &values.backends);
   values.generic = true;
-  absl::StatusOr<PoolOptions> pool = ParsePool(kEtcdPool, values, tls_policy);
+  absl::StatusOr<PoolOptions> pool = ParsePool(kEtcdPool, values, {tls_policy});
   if (pool.ok() && pool->control.seeds.registry)
     return absl::InvalidArgumentError("--etcd-endpoints must be addresses or a DNS name");
   if (pool.ok()) return pool;
@@ -345,24 +463,30 @@ absl::Status WithPoolName(absl::string_view pool, const absl::Status& status) {
 
 absl::StatusOr<std::vector<PoolOptions>> ParsePools(const PoolFlagValues& default_pool,
                                                     const std::string& json,
-                                                    const TlsPolicy& tls_policy) {
-  const absl::StatusOr<nlohmann::json> document = ParseJsonDocument(json.empty() ? "{}" : json);
-  if (!document.ok())
-    return absl::InvalidArgumentError(absl::StrCat("pools: ", document.status().message()));
-  const nlohmann::json& named_pools = *document;
-  if (!named_pools.is_object())
-    return absl::InvalidArgumentError("pools: must be a map from names to settings");
-  if (const size_t count = named_pools.size() + !default_pool.backends.empty(); count > kMaxPools) {
+                                                    const TlsPolicy& tls_policy,
+                                                    const PoolExtras& extras) {
+  SharedTls tls{tls_policy};
+  ASSIGN_OR_RETURN(tls.profiles, ParseTlsProfiles(extras.tls_profiles));
+  ASSIGN_OR_RETURN(const nlohmann::json named_pools, ParseNamedSettings("pools", json));
+  ASSIGN_OR_RETURN(const nlohmann::json stored_pools,
+                   ParseNamedSettings("pools", extras.stored_pools));
+  if (const size_t count =
+          named_pools.size() + stored_pools.size() + !default_pool.backends.empty();
+      count > kMaxPools) {
     return absl::InvalidArgumentError(absl::StrCat("pools: ", count, " pools exceed the limit of ",
                                                    kMaxPools, "; move some to another balancer"));
   }
   std::vector<PoolOptions> pools;
   if (!default_pool.backends.empty() || named_pools.empty()) {
-    ASSIGN_OR_RETURN(pools.emplace_back(), ParsePool(kDefaultPool, default_pool, tls_policy));
+    ASSIGN_OR_RETURN(pools.emplace_back(), ParsePool(kDefaultPool, default_pool, tls));
   }
+  PoolFlagValues defaults;
+  defaults.generic = true;
   for (const auto& [name, settings] : named_pools.items()) {
-    ASSIGN_OR_RETURN(pools.emplace_back(), ParseNamedPool(name, settings, tls_policy));
+    ASSIGN_OR_RETURN(pools.emplace_back(),
+                     ParseNamedPool(name, settings, tls, defaults, /*is_stored=*/false));
   }
+  RETURN_IF_ERROR(AddStoredPools(stored_pools, tls, pools));
   size_t backend_count = 0;
   for (const PoolOptions& pool : pools) backend_count += pool.control.seeds.addresses.size();
   if (backend_count > kMaxBackends) {

@@ -24,6 +24,7 @@ struct PoolFlagValues {
   std::string policy = Settings().policy;
   std::string weights;
   std::string hash_metadata_key = Settings().hash_metadata_key;
+  bool exclusive = false;
   std::string zone;
   std::string backend_zones;
   absl::Duration slow_start = Settings().slow_start;
@@ -35,6 +36,7 @@ struct PoolFlagValues {
   HealthCheckOptions health_check;
   std::string health_check_metadata;
   TlsFiles backend_tls;
+  std::string tls_profile;
   std::string backend_tls_server_name;
   std::string backend_authority;
 };
@@ -47,6 +49,13 @@ bool IsPoolFlag(const std::string& name);
 struct PoolOptions {
   ControlOptions control;  // Lacks the objects that exist only at run time, such as credentials.
   TlsFiles tls;            // Empty if TLS is disabled.
+  bool is_stored = false;  // The pool comes from the stored routes.
+};
+
+// Further inputs of ParsePools(). Each is JSON, or empty.
+struct PoolExtras {
+  std::string tls_profiles = {};  // The value of --tls-profiles.
+  std::string stored_pools = {};  // These replace the generic pools of the same names.
 };
 
 // Validates the pool of --backends, unless that flag is empty, and the pools in `json`, which is
@@ -54,7 +63,8 @@ struct PoolOptions {
 // Returns an InvalidArgument error that names the pool and the key.
 absl::StatusOr<std::vector<PoolOptions>> ParsePools(const PoolFlagValues& default_pool,
                                                     const std::string& json,
-                                                    const TlsPolicy& tls_policy);
+                                                    const TlsPolicy& tls_policy,
+                                                    const PoolExtras& extras = {});
 
 // Validates the flags that begin with --etcd-, whose values are in the corresponding fields of
 // `values`. Returns the options of kEtcdPool.

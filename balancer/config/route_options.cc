@@ -31,10 +31,6 @@ constexpr size_t kMaxRouteTargets = 10'000;
 constexpr size_t kMaxPoolsInError = 20;
 constexpr char kListedTwice[] = "is listed twice; the case of a key does not matter";
 
-bool IsNameCharacter(unsigned char c) {
-  return absl::ascii_isalnum(c) || c == '_' || c == '.' || c == '-';
-}
-
 // A JSON value and its location, for error messages. A scalar may be a string, as it is in YAML.
 class Field {
  public:
@@ -198,7 +194,7 @@ absl::StatusOr<RouteHeaders> ParseHeaders(const Field& field) {
     const Field header = field.Element(key);
     const std::string name = absl::AsciiStrToLower(key);
     const std::string value = header.Text();
-    if (name != ":authority" && (name.empty() || !std::ranges::all_of(name, IsNameCharacter)))
+    if (name != ":authority" && (name.empty() || !IsRouteName(name)))
       return header.Error("a key is :authority, or consists of letters, digits and \"-_.\"");
     if (DescribesCaller(name))
       return header.Error("cannot select a route, because any client could claim that identity");
@@ -239,6 +235,42 @@ absl::Status ParseRateLimit(const Field& field, RouteRule& rule) {
   return absl::OkStatus();
 }
 
+absl::StatusOr<std::vector<std::string>> ParseCallers(const Field& field) {
+  ASSIGN_OR_RETURN(const std::vector<Field> elements, field.List());
+  std::vector<std::string> callers;
+  for (const Field& element : elements) {
+    const std::string& name = callers.emplace_back(element.Text());
+    if (!element.json().is_primitive() || name.empty() || name.find('*') < name.size() - 1)
+      return element.Expected("a name in a certificate, in which * may only be the last character");
+  }
+  return callers;
+}
+
+// Returns null if the route has no such key.
+absl::StatusOr<std::shared_ptr<const AllowList>> ParseAllowList(const Field& route) {
+  const Field field = route["allow"];
+  if (!field.exists()) return nullptr;
+  if (route["headers"].exists()) {
+    return field.Error(
+        "cannot be on a route with headers, because any client could omit them; add a route "
+        "without headers");
+  }
+
+  auto list = std::make_shared<AllowList>();
+  if (!field.json().is_object()) {
+    ASSIGN_OR_RETURN(list->callers, ParseCallers(field));
+    return list;
+  }
+  RETURN_IF_ERROR(field.CheckMap({"callers", "inherit"}));
+  ASSIGN_OR_RETURN(const std::optional<bool> inherits, field["inherit"].Bool());
+  list->inherits = inherits.value_or(true);
+  // A key without a value must not admit everyone.
+  if (!list->inherits && !field.Mentions("callers")) return list;
+  if (!field["callers"].exists()) return field["callers"].Expected("a list of names");
+  ASSIGN_OR_RETURN(list->callers, ParseCallers(field["callers"]));
+  return list;
+}
+
 // Returns the list of routes, which may be the methodConfig of a whole service config.
 absl::StatusOr<std::vector<Field>> ListRoutes(const Field& field,
                                               std::vector<std::string>& warnings) {
@@ -264,7 +296,7 @@ class RouteParser {
   RouteParser(const std::vector<PoolOptions>& pools, std::vector<std::string>* warnings)
       : warnings_(*warnings) {
     for (const PoolOptions& pool : pools) {
-      pools_[pool.control.pool] = &pool.control.settings;
+      pools_[pool.control.pool] = &pool.control;
       if (!pool.control.generic) clusters_.insert(pool.control.pool);
     }
   }
@@ -277,7 +309,12 @@ class RouteParser {
       if (!route.Mentions("name")) names.push_back(route["name"]);
       // grpc-go accepts such an entry too.
       if (names.empty()) Warn(route["name"], "is empty, so the route matches no calls");
-      for (const Field& name : names) RETURN_IF_ERROR(AddEntry(route, name, rule));
+      ASSIGN_OR_RETURN(const std::shared_ptr<const AllowList> allowed, ParseAllowList(route));
+      for (const Field& name : names) {
+        RETURN_IF_ERROR(AddEntry(route, name, rule));
+        if (allowed != nullptr)
+          table_.Restrict(entries_.back().service, entries_.back().method, allowed);
+      }
     }
 
     for (const Entry* entry : RankEntries()) {
@@ -470,6 +507,11 @@ class RouteParser {
               absl::StrCat("does not apply to a Synod cluster, whose ", reason));
       }
     }
+    if (entry.route["hedgingPolicy"].exists() &&
+        pools_.at(rule.targets.front().pool)->registry_mode() != RegistryMode::kPool)
+      return entry.route["hedgingPolicy"].Error(
+          "does not apply to an exclusive or elected pool, in which only one replica may get a "
+          "call");
     if ((target_count_ += rule.targets.size()) > kMaxRouteTargets) return TooLarge(entry.route);
     table_.Add(entry.service, entry.method, rule);
     return absl::OkStatus();
@@ -519,15 +561,20 @@ class RouteParser {
     if (!split.json().is_object()) return split.Expected("a map from pools to weights");
     std::vector<RouteRule::Target> targets;
     std::set<std::string> hash_keys;
+    std::set<RegistryMode> modes;
     for (const auto& [pool, value] : split.json().items()) {
       RETURN_IF_ERROR(CheckPool(split, pool));
       const Field share = split.Element(pool);
       if (clusters_.contains(pool))
         return share.Error("a Synod cluster cannot share its calls with another pool");
+      const RegistryMode mode = *modes.insert(pools_.at(pool)->registry_mode()).first;
+      if (mode == RegistryMode::kElection)
+        return share.Error("an elected pool cannot share its calls with another pool");
+      if (modes.size() > 1) return split.Error("either all pools must be exclusive, or none");
       ASSIGN_OR_RETURN(const int64_t weight, share.Integer(0, kMaxSplitWeight));
       if (weight == 0) continue;
       targets.push_back({pool, static_cast<uint32_t>(weight)});
-      const Settings& settings = *pools_.at(pool);
+      const Settings& settings = pools_.at(pool)->settings;
       if (NeedsOfPolicy(settings.policy).hash_key) hash_keys.insert(settings.hash_metadata_key);
     }
     if (hash_keys.size() > 1) {
@@ -542,11 +589,12 @@ class RouteParser {
   }
 
   absl::StatusOr<RouteRule> ParseRule(const Field& route) const {
-    RETURN_IF_ERROR(route.CheckMap(
-        {"name", "pool", "split", "timeout", "retryPolicy", "hedgingPolicy", "waitForReady",
-         "maxRequestMessageBytes", "maxResponseMessageBytes", "headers", "longPoll", "rateLimit"}));
+    RETURN_IF_ERROR(
+        route.CheckMap({"name", "pool", "split", "timeout", "retryPolicy", "hedgingPolicy",
+                        "waitForReady", "maxRequestMessageBytes", "maxResponseMessageBytes",
+                        "headers", "longPoll", "rateLimit", "allow"}));
     // Ignoring one of these keys would send calls to the wrong pool, or lift a limit.
-    for (const char* key : {"pool", "split", "headers", "rateLimit"}) {
+    for (const char* key : {"pool", "split", "headers", "rateLimit", "allow"}) {
       if (route.Mentions(key) && !route[key].exists())
         return route[key].Error("has no value; set one, or remove the key");
     }
@@ -593,8 +641,7 @@ class RouteParser {
   absl::Status AddEntry(const Field& route, const Field& name, const RouteRule& rule) {
     if (name.exists()) RETURN_IF_ERROR(name.CheckMap({"service", "method"}));
     for (const Field& part : {name["service"], name["method"]}) {
-      if (!std::ranges::all_of(part.Text(), IsNameCharacter))
-        return part.Expected("a name without slashes or wildcards");
+      if (!IsRouteName(part.Text())) return part.Expected("a name without slashes or wildcards");
     }
     const std::string service = name["service"].Text();
     const std::string method = name["method"].Text();
@@ -619,7 +666,7 @@ class RouteParser {
     return absl::OkStatus();
   }
 
-  std::map<std::string, const Settings*> pools_;
+  std::map<std::string, const ControlOptions*> pools_;
   std::set<std::string> clusters_;  // The pools that are not generic.
   std::vector<std::string>& warnings_;
   std::deque<Entry> entries_;
@@ -647,6 +694,13 @@ const PoolOptions* FindDataPool(const RouteTable& routes, const std::vector<Pool
     if (pool.control.pool == rule->targets.front().pool && !pool.control.generic) return &pool;
   }
   return nullptr;
+}
+
+const PoolOptions* FindStorePool(const RouteTable& routes, const std::vector<PoolOptions>& pools) {
+  if (const PoolOptions* const data_pool = FindDataPool(routes, pools)) return data_pool;
+  const auto cluster =
+      std::ranges::find_if(pools, [](const PoolOptions& pool) { return !pool.control.generic; });
+  return cluster != pools.end() ? &*cluster : nullptr;
 }
 
 }  // namespace synod::balancer

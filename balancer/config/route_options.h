@@ -23,6 +23,9 @@ absl::StatusOr<RouteTable> ParseRoutes(const std::string& json,
 // Returns the cluster that clients read keys from, or null if there is none.
 const PoolOptions* FindDataPool(const RouteTable& routes, const std::vector<PoolOptions>& pools);
 
+// Returns the cluster that keeps the shared settings: the data pool, or else the first cluster.
+const PoolOptions* FindStorePool(const RouteTable& routes, const std::vector<PoolOptions>& pools);
+
 }  // namespace synod::balancer
 
 #endif  // SYNOD_BALANCER_CONFIG_ROUTE_OPTIONS_H_

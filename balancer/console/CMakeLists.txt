@@ -1,6 +1,7 @@
 # The web console. Browsers run these files as they are, so there is no JavaScript build step.
 set(files
-  backends.js charts.js controls.js dom.js format.js icon.svg index.html main.js model.js
+  backends.js balancers.js charts.js controls.js dom.js format.js icon.svg index.html main.js
+  model.js
   overview.js page.css panels.css runbooks.html runbooks.js shards.js time_chart.js topology.js
   ../../docs/operating/runbooks.md
   data/api.js data/bytes.js data/data.css data/diff.js data/growth.js data/index.html data/keys.js

@@ -3,7 +3,7 @@
 
 import { byId, html, note, render } from "./dom.js";
 
-const CHANGE_TIMEOUT_MS = 10_000;
+const CHANGE_TIMEOUT_MS = 20_000;
 
 let currentDialog = null;
 
@@ -94,9 +94,14 @@ const DIALOGS = {
 
 // Returns an error message, or null on success.
 async function sendChange(action, parameters) {
+  if (byId("dialog-local").checked) parameters.append("local", "true");
+  const headers = {
+    "synod-user": encodeURIComponent(byId("dialog-user").value),
+    "synod-password": encodeURIComponent(byId("dialog-password").value),
+  };
   try {
     const response = await fetch(`control/${action}?${parameters}`,
-      { method: "POST", signal: AbortSignal.timeout(CHANGE_TIMEOUT_MS) });
+      { method: "POST", headers, signal: AbortSignal.timeout(CHANGE_TIMEOUT_MS) });
     return response.ok ? null : await response.text() || `HTTP status ${response.status}`;
   } catch (error) {
     return `The balancer did not respond (${error.message}). The change may have been applied.`;
@@ -117,8 +122,10 @@ async function apply(action, dialog) {
   else byId("dialog").close();
 }
 
-function openDialog(action, dialog) {
+function openDialog(action, dialog, { requires_login }) {
   currentDialog = dialog;
+  byId("user-field").hidden = byId("password-field").hidden = !requires_login;
+  byId("dialog-local").checked = false;
   render(byId("dialog-title"), dialog.title);
   render(byId("dialog-error"));
   render(byId("late-error"));
@@ -133,9 +140,10 @@ function openDialog(action, dialog) {
 
 export function installControls(getModel) {
   byId("dialog-cancel").addEventListener("click", () => byId("dialog").close());
+  byId("dialog").addEventListener("close", () => { byId("dialog-password").value = ""; });
   byId("panels").addEventListener("click", event => {
     const { action, backend: key } = event.target.dataset;
     const backend = getModel().backends.find(candidate => candidate.key === key);
-    if (action) openDialog(action, DIALOGS[action](getModel(), backend));
+    if (action) openDialog(action, DIALOGS[action](getModel(), backend), getModel());
   });
 }

@@ -1,6 +1,7 @@
 // Entry point of the console. Polls /state and /history and passes the results to the panels.
 
 import { installSortAndFilter, renderBackends } from "./backends.js";
+import { pollBalancers } from "./balancers.js";
 import { renderCharts } from "./charts.js";
 import { installControls, renderControls } from "./controls.js";
 import { badge, byId, html, render } from "./dom.js";
@@ -134,3 +135,4 @@ byId("event-kind").addEventListener("change", renderHistory);
 installControls(() => model);
 installSortAndFilter(() => model);
 poll();
+pollBalancers();

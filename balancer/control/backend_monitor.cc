@@ -227,6 +227,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
           if (!token_.empty()) context->AddMetadata(etcd::kTokenKey, token_);
           if (!options_.balancer_url.empty())
             context->AddMetadata(etcd::kBalancerUrlKey, options_.balancer_url);
+          if (!options_.balancer_name.empty())
+            context->AddMetadata(etcd::kBalancerNameKey, options_.balancer_name);
           cluster_stub_->async()->WatchView(context, &view_request_, reactor);
         },
         [this](const cluster::v1::View& message) {

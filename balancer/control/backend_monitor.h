@@ -78,7 +78,8 @@ struct BackendMonitorOptions {
 
   BackendAccess access = {};
   HealthCheckOptions health_check = {};
-  std::string balancer_url = {};  // Announced to nodes as etcd::kBalancerUrlKey, unless empty.
+  std::string balancer_url = {};   // Announced to nodes as etcd::kBalancerUrlKey, unless empty.
+  std::string balancer_name = {};  // Likewise as etcd::kBalancerNameKey.
   std::shared_ptr<AddressMemory> addresses = {};            // See fallback_address.h. May be null.
   absl::Duration view_interval = absl::Milliseconds(200);   // Time between view updates.
   absl::Duration retry_interval = absl::Milliseconds(200);  // Delay before reopening a stream.

@@ -18,6 +18,7 @@
 #include "balancer/control/core/view_builder.h"
 #include "balancer/control/core/view_updater.h"
 #include "balancer/control/evidence_collector.h"
+#include "balancer/control/pool_overrides.h"
 #include "balancer/control/registry_watcher.h"
 #include "balancer/control/shard_controls.h"
 #include "balancer/view/pool_activity.h"
@@ -60,7 +61,8 @@ class LoopControl final : public Control {
         updater_(options_.generic, options_.ejection) {
     options_.resources = resources_;
     desired_.pool = options_.pool;
-    desired_.settings = options_.settings;
+    desired_.settings = OverriddenSettings(options_);
+    desired_.drained = OverridesOf(options_).drains;
     desired_.seeds = options_.seeds.addresses;
     if (!options_.shard.empty()) updater_.AdoptPermanently(options_.shard_uuid);
     Step();
@@ -179,22 +181,43 @@ class LoopControl final : public Control {
     });
   }
 
-  absl::Status SetDrained(absl::string_view backend, bool drained) override {
+  void DiscardLocalSettings() override {
+    ChangeInputs([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      desired_.settings = OverriddenSettings(options_);
+    });
+    StepNow();
+  }
+
+  absl::StatusOr<Backend> FindDrainTarget(absl::string_view backend, bool drained) const override {
     absl::StatusOr<Backend> found = FindBackend(backend);
     // A drain outlasts the backend's absence, so it must be possible to end it in the meantime.
     if (!found.ok() && !drained && IsDrained(backend)) found.emplace().name = std::string(backend);
-    ASSIGN_OR_RETURN(const Backend target, std::move(found));
-    if (!drained && IsDrainedByRegistration(target)) {
-      return absl::FailedPreconditionError(absl::StrCat(
-          target.name, " is drained by its registration; remove Metadata.drain from its key"));
-    }
+    if (!found.ok() || drained || !IsDrainedByRegistration(*found)) return found;
+    return absl::FailedPreconditionError(absl::StrCat(
+        found->name, " is drained by its registration; remove Metadata.drain from its key"));
+  }
+
+  absl::Status SetDrained(absl::string_view backend, bool drained, bool ends_calls) override {
+    ASSIGN_OR_RETURN(const Backend target, FindDrainTarget(backend, drained));
     ChangeInputs([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      const Drain* const current = FindDrain(desired_.drained, target);
+      Drain drain = current != nullptr ? *current : Drain();
+      drain.ends_calls |= ends_calls;
       desired_.drained.erase(target.name);
       desired_.drained.erase(target.address);
-      if (drained) desired_.drained.insert(target.name);
+      if (drained) desired_.drained[target.name] = drain;
     });
     StepNow();
     return absl::OkStatus();
+  }
+
+  OperatorState DescribeOperatorState() const override {
+    const absl::MutexLock lock(&mutex_);
+    const bool knows_backends =
+        discovery_error_.empty() && excess_count_ == 0 &&
+        (!is_generic_ ? latest_view_->cluster_id != 0
+                      : options_.seeds.Source().empty() || has_selected_seeds_);
+    return DescribeOverrides(options_, desired_, *latest_view_, knows_backends);
   }
 
   bool IsDrained(absl::string_view backend) const override {
@@ -288,6 +311,10 @@ class LoopControl final : public Control {
     for (const Backend& backend : current_view->backends) {
       if (backend.name == name || backend.address == name) return backend;
     }
+    // Its open calls can still be awaited and ended.
+    for (const Backend& backend : current_view->departed_backends) {
+      if (backend.name == name) return backend;
+    }
     return absl::NotFoundError(absl::StrCat("unknown backend \"", name, "\"; valid backends: ",
                                             ListNames(BackendNames(*current_view))));
   }
@@ -303,20 +330,16 @@ class LoopControl final : public Control {
     const absl::MutexLock step_lock(&step_mutex_);
     absl::ReleasableMutexLock lock(&mutex_);
     const ControlOptions previous = std::exchange(options_, std::move(options));
-    const Settings current = std::exchange(desired_.settings, options_.settings);
-    if (options_.settings.policy == previous.settings.policy) {
-      desired_.settings.policy = current.policy;
-      desired_.settings.shard_policy = current.shard_policy;
-    }
-    if (options_.settings.weights == previous.settings.weights)
-      desired_.settings.weights = current.weights;
+    ApplyOverrides(previous, options_, desired_);
     if (options_.seeds.Source().empty()) {
       desired_.seeds = options_.seeds.addresses;
       desired_.registrations.clear();
     }
-    const bool has_new_source = options_.seeds.Source() != previous.seeds.Source();
+    const bool has_new_source = options_.seeds.Source() != previous.seeds.Source() ||
+                                options_.registry_mode() != previous.registry_mode();
     if (has_new_source) {
       discovery_.reset();
+      has_selected_seeds_ = false;
       discovery_error_.clear();
       excess_count_ = 0;
     }
@@ -441,6 +464,25 @@ class LoopControl final : public Control {
     desired_.registrations = std::move(selection.backends);
   }
 
+  bool HasOwnershipExpired() const ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
+    return discovery_ && discovery_->ownership &&
+           clock_->Monotonic() >= discovery_->ownership->expiry;
+  }
+
+  void SelectOwnership() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    const RegistryMode mode = options_.registry_mode();
+    desired_.ownership.reset();
+    desired_.has_expired = false;
+    if (mode == RegistryMode::kPool) return;
+
+    // With only a part of the registry, this balancer would choose other owners than the others.
+    const bool is_known = discovery_ && discovery_->ownership && excess_count_ == 0;
+    desired_.ownership = is_known ? *discovery_->ownership
+                                  : Ownership{.is_elected = mode == RegistryMode::kElection};
+    desired_.has_expired = HasOwnershipExpired();
+    desired_.awaits_drains = !is_known || !options_.overrides;
+  }
+
   void AddDiscoveryEvidence(diagnosis::Evidence& evidence) const
       ABSL_SHARED_LOCKS_REQUIRED(mutex_) {
     evidence.discovery_error = discovery_error_;
@@ -475,7 +517,7 @@ class LoopControl final : public Control {
     const absl::MutexLock step_lock(&step_mutex_);
     if (options_.seeds.registry && registry_lifetime_ == nullptr) {
       registry_lifetime_ = options_.registry->Follow(
-          options_.seeds.registry->prefix, UsesTls(options_),
+          options_.seeds.registry->prefix, UsesTls(options_), options_.registry_mode(),
           std::bind_front(&LoopControl::OnDiscovered, this, options_.seeds.Source()));
     }
     const bool has_new_inputs = CopyInputs();
@@ -503,6 +545,7 @@ class LoopControl final : public Control {
       evidence_time_ = now;
     }
     latest_view_ = view;
+    has_selected_seeds_ = discovery_ && !has_new_inputs_;
     step_done_.SignalAll();
     return excess_count_ > 0 ? std::min(delay, kQuotaRetryInterval) : delay;
   }
@@ -510,8 +553,10 @@ class LoopControl final : public Control {
   // Copies the inputs for a step, unless they are known to be unchanged. Returns whether it did.
   bool CopyInputs() {
     const absl::MutexLock lock(&mutex_);
+    has_new_inputs_ |= !desired_.has_expired && HasOwnershipExpired();
     if (!std::exchange(has_new_inputs_, false) && is_generic_ && excess_count_ == 0) return false;
     SelectSeeds();
+    SelectOwnership();
     step_desired_ = desired_;
     step_observed_ = observed_;
     if (uuid_to_adopt_) updater_.Adopt(std::exchange(uuid_to_adopt_, {}));
@@ -551,7 +596,10 @@ class LoopControl final : public Control {
       idle_time_ = now + kIdleDelay;
     }
     const bool is_asleep = now >= idle_time_ && activity_->FallAsleep();
-    return is_asleep ? kIdleStepInterval : options_.tick_interval;
+    const absl::Duration delay = is_asleep ? kIdleStepInterval : options_.tick_interval;
+    const bool may_expire =
+        view.ownership && view.ownership->expiry != MonotonicTime::InfinitePast();
+    return may_expire ? std::min(delay, view.ownership->expiry - now) : delay;
   }
 
   void UpdateShards(const ObservedBackends& observed, MonotonicTime now, View& view) {
@@ -645,6 +693,8 @@ class LoopControl final : public Control {
 
   std::optional<Discovery> discovery_ ABSL_GUARDED_BY(mutex_);  // The source's latest result.
   std::string discovery_error_ ABSL_GUARDED_BY(mutex_);
+  bool has_selected_seeds_ ABSL_GUARDED_BY(mutex_) =
+      false;  // `latest_view_` reflects `discovery_`.
   bool awaits_registry_ ABSL_GUARDED_BY(mutex_) = true;
   BackendQuota::Share quota_share_ ABSL_GUARDED_BY(mutex_){&resources_->quota};
   size_t excess_count_ ABSL_GUARDED_BY(mutex_) = 0;  // See BackendSelection.

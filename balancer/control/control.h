@@ -11,7 +11,9 @@
 #define SYNOD_BALANCER_CONTROL_CONTROL_H_
 
 #include <functional>
+#include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -20,6 +22,7 @@
 #include "absl/time/time.h"
 #include "balancer/control/backend_monitor.h"
 #include "balancer/control/core/ejection.h"
+#include "balancer/control/core/overrides.h"
 #include "balancer/control/core/settings.h"
 #include "balancer/control/timeline.h"
 #include "balancer/view/view.h"
@@ -39,10 +42,19 @@ class RegistryWatcher;
 struct ControlResources;
 
 struct ControlOptions {
+  RegistryMode registry_mode() const {
+    if (is_exclusive) return RegistryMode::kExclusive;
+    return seeds.registry && seeds.registry->is_election ? RegistryMode::kElection
+                                                         : RegistryMode::kPool;
+  }
+
   std::string pool = kDefaultPool;
   Seeds seeds;           // Where discovery starts (core/settings.h).
   bool generic = false;  // --generic: the backends are arbitrary gRPC servers, not Synod nodes.
   Settings settings;     // Must pass CheckSettings().
+  bool is_exclusive = false;  // Each hash key has one backend. Requires a registry.
+  // Unset until the shared settings have been read.
+  std::optional<OverridesByShard> overrides = OverridesByShard();
   std::shared_ptr<RegistryWatcher> registry = {};  // Reads the pool that `seeds.registry` names.
   // Shared by all pools. If null, the pool has resources of its own. Never changes after the start.
   std::shared_ptr<ControlResources> resources = {};
@@ -66,6 +78,15 @@ struct ControlOptions {
 class Control {
  public:
   using PublishCallback = std::function<void(std::shared_ptr<const View>)>;
+
+  struct DrainProgress {
+    bool is_missing = false;  // The pool is known not to have the backend.
+    uint32_t open_calls = 0;
+  };
+  struct OperatorState {
+    std::vector<std::string> local_changes;       // Such as "drain n2".
+    std::map<std::string, DrainProgress> drains;  // The shared and the local ones, by backend.
+  };
 
   // Starts the loop and returns after the first View is built. `log` and `clock` must outlive the
   // returned object.
@@ -105,19 +126,27 @@ class Control {
   // Removes the weights in `removed`, sets those in `weights`, and keeps all others.
   virtual absl::Status ChangeWeights(const WeightMap& weights,
                                      const std::vector<std::string>& removed) = 0;
+  // Returns to the policy and the weights of the options and their overrides.
+  virtual void DiscardLocalSettings() = 0;
 
   // Returns InvalidArgument if `options` changes `generic` or has a new weight for an unknown
   // member.
   virtual absl::Status CheckOptions(const ControlOptions& options) const = 0;
 
   // Applies `options`, which must have passed CheckOptions(), and returns after the change has been
-  // published. A policy or weights that were set at run time stay unless the options change them.
+  // published. A policy or weights that were set at run time stay unless the options or
+  // their overrides change them.
   // The backends stay until a new DNS name or registry has been read.
   virtual void Reconfigure(ControlOptions options) = 0;
 
-  // Drains or undrains the backend with the given name or address. If there is no such backend,
-  // returns a NotFound error that lists the valid names.
-  virtual absl::Status SetDrained(absl::string_view backend, bool drained) = 0;
+  // Returns the backend with the given name or address, if it can be drained or undrained. If there
+  // is no such backend, returns a NotFound error that lists the valid names.
+  virtual absl::StatusOr<Backend> FindDrainTarget(absl::string_view backend,
+                                                  bool drained) const = 0;
+  // Returns the errors of FindDrainTarget(). See Drain for `ends_calls`.
+  virtual absl::Status SetDrained(absl::string_view backend, bool drained,
+                                  bool ends_calls = false) = 0;
+  virtual OperatorState DescribeOperatorState() const = 0;
   // Returns true after SetDrained(), even while the backend is missing from the pool.
   virtual bool IsDrained(absl::string_view backend) const = 0;
 

@@ -62,6 +62,8 @@ NodeView FromProto(const cluster::v1::View& message) {
                         std::min(message.restriction().member_count(), kMaxMemberCount),
                         message.restriction().starting()};
   }
+  if (message.has_settings_version()) view.settings_version = message.settings_version();
+  view.auth_enabled = message.auth_enabled();
   view.shard_name = message.shard_name();
   if (message.has_shard_report())
     view.shard_report = std::make_shared<sharding::v1::Report>(message.shard_report());

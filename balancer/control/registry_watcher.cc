@@ -3,21 +3,18 @@
 #include <grpcpp/grpcpp.h>
 
 #include <algorithm>
-#include <atomic>
 #include <map>
 #include <utility>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
 #include "balancer/control/core/backend_selection.h"
-#include "balancer/control/from_proto.h"
 #include "balancer/control/prefix_watch.h"
+#include "balancer/control/store_connection.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
 #include "common/etcd/shard_map.h"
 #include "common/thread/thread_worker.h"
-#include "etcd/auth.grpc.pb.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/lease.grpc.pb.h"
 
@@ -32,8 +29,8 @@ constexpr absl::Duration kRelistInterval = absl::Seconds(2);
 constexpr absl::Duration kRelistSpacing = absl::Milliseconds(200);
 constexpr absl::Duration kMinListInterval = absl::Milliseconds(20);
 constexpr absl::Duration kListRetryDelay = absl::Milliseconds(200);
-constexpr absl::Duration kLoginRetryDelay = absl::Seconds(2);  // A login is expensive for the node.
-constexpr absl::Duration kStoreCallTimeout = absl::Seconds(3);
+// The owners of a pool survive this many lists that fail or are late, less one.
+constexpr int kListsPerOwnershipTime = 4;
 // A list that takes this long may have waited for the end of an outage.
 constexpr absl::Duration kOutageListTime = absl::Seconds(1);
 // The store's pool may start together with the watcher, so it is not an error at first if the pool
@@ -50,23 +47,18 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     worker_.Start([this] { return RunOnce(); });
   }
 
-  // Cancels the current call, so that stopping the worker does not wait for a timeout.
   ~GrpcRegistryWatcher() override {
-    {
-      const absl::MutexLock lock(&mutex_);
-      stopping_ = true;
-      if (const auto context = current_context_.lock()) context->TryCancel();
-    }
+    canceler_.Cancel();
     worker_.Stop();
     links_.clear();  // The streams wake the worker.
   }
 
-  std::unique_ptr<LifetimeGuard> Follow(std::string prefix, bool uses_tls,
+  std::unique_ptr<LifetimeGuard> Follow(std::string prefix, bool uses_tls, RegistryMode mode,
                                         Callback on_result) override {
     auto lifetime = std::make_unique<LifetimeGuard>();
     const absl::MutexLock lock(&mutex_);
     new_prefixes_.emplace(++last_tag_, Prefix{std::move(prefix), lifetime->token(),
-                                              std::move(on_result), RegistryState(uses_tls)});
+                                              std::move(on_result), RegistryState(uses_tls, mode)});
     worker_.Wake();
     return lifetime;
   }
@@ -74,16 +66,9 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
  private:
   // The connection to one shard.
   struct Link {
-    std::shared_ptr<const View> view;
-    size_t node_index = 0;
-    std::string address;
-    std::string cluster_uuid;
-    std::shared_ptr<grpc::Channel> channel;  // Null while there is no usable node.
-    std::string token;
-    absl::Status login_status;
-    MonotonicTime login_time = MonotonicTime::InfinitePast();
-    std::unique_ptr<PrefixWatch> watch;
-    std::string watch_token;  // A stream keeps the token with which it was opened.
+    StoreConnection connection;
+    std::unique_ptr<PrefixWatch> watch = {};
+    std::string watch_token = {};  // A stream keeps the token with which it was opened.
     bool was_list_slow = false;
     MonotonicTime next_relist_time = MonotonicTime::InfinitePast();
   };
@@ -119,13 +104,16 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
       if (prefix.link == nullptr) prefix.link = &OwnerOf(prefix.key);
     }
     for (auto& [tag, prefix] : prefixes_) {
-      if (stopping_) return absl::InfiniteDuration();
+      if (canceler_.is_canceled()) return absl::InfiniteDuration();
       if (std::max(prefix.due_time, prefix.rest_end_time) <= now) Refresh(tag, prefix);
     }
 
     next_time = std::min(next_time, QueryLeases());
-    for (const auto& [tag, prefix] : prefixes_)
+    for (const auto& [tag, prefix] : prefixes_) {
       next_time = std::min(next_time, std::max(prefix.due_time, prefix.rest_end_time));
+      // A stream to a node that has just fallen silent would hide a change of the owners.
+      if (prefix.state.has_owners()) next_time = std::min(next_time, now + kRelistSpacing);
+    }
     return next_time - clock_->Monotonic();
   }
 
@@ -167,23 +155,25 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
       }
     }
 
-    links_[etcd::kRootShard].view = root;
-    for (const std::shared_ptr<const View>& shard : root->shards) links_[shard->shard].view = shard;
-    for (auto& [name, link] : links_) {
-      const Backend* const node = link.view->Find(link.address);
-      const bool is_usable = node != nullptr && node->state == BackendState::kReady &&
-                             link.cluster_uuid == link.view->cluster_uuid;
-      if (link.channel != nullptr && !is_usable) Disconnect(link, absl::ZeroDuration());
-    }
+    SyncLink(etcd::kRootShard, root);
+    for (const std::shared_ptr<const View>& shard : root->shards) SyncLink(shard->shard, shard);
+  }
+
+  void SyncLink(const std::string& shard, std::shared_ptr<const View> view) {
+    // The version of the map tells a move that the watcher can follow it.
+    const StoreConnection::Metadata metadata = {{etcd::kMapVersionKey, absl::StrCat(map_version_)}};
+    Link& link = links_.try_emplace(shard, StoreConnection(access_, metadata, &canceler_, clock_))
+                     .first->second;
+    if (!link.connection.SetView(std::move(view))) DropWatch(link, absl::ZeroDuration());
   }
 
   // Returns the link to the shard that owns the prefix. The root gathers a prefix that spans
   // shards.
   Link& OwnerOf(const std::string& prefix) {
     Link& root = links_.at(etcd::kRootShard);
-    if (root.view->shard_map == nullptr) return root;
-    const auto owner =
-        links_.find(std::string(etcd::ShardFor(etcd::FindRange(*root.view->shard_map, prefix))));
+    if (root.connection.view().shard_map == nullptr) return root;
+    const auto owner = links_.find(
+        std::string(etcd::ShardFor(etcd::FindRange(*root.connection.view().shard_map, prefix))));
     return owner == links_.end() ? root : owner->second;
   }
 
@@ -199,7 +189,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
       prefix.due_time = prefix.list_time + kListRetryDelay;
     }
     if (news.has_ended) return DropWatch(link, kListRetryDelay);
-    if (!news.canceled.empty() && link.watch_token != link.token)
+    if (!news.canceled.empty() && link.watch_token != link.connection.token())
       DropWatch(link, absl::ZeroDuration());
   }
 
@@ -235,7 +225,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     Link& link = *prefix.link;
     const MonotonicTime start_time = clock_->Monotonic();
     const absl::StatusOr<pb::RangeResponse> list = List(link, prefix.key, /*serializable=*/false);
-    if (stopping_) return;
+    if (canceler_.is_canceled()) return;
     if (absl::IsUnavailable(list.status())) return OnUnavailable(link, list.status(), start_time);
 
     prefix.list_time = clock_->Monotonic();
@@ -254,16 +244,19 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
         if (&other != &prefix) other.due_time = MonotonicTime::InfinitePast();
       }
     }
-    Accept(prefix, *list);
+    Accept(prefix, *list, start_time);
+    if (prefix.state.has_owners())
+      prefix.due_time = start_time + std::min(kRelistInterval, prefix.state.OwnershipTime() /
+                                                                   kListsPerOwnershipTime);
     // While a large pool registers, the store must not spend its time on lists.
     prefix.rest_end_time = prefix.list_time + std::clamp(2 * (clock_->Monotonic() - start_time),
                                                          kMinListInterval, kListRetryDelay);
 
     if (std::exchange(prefix.is_watched, true)) return;
     if (link.watch == nullptr) {
-      link.watch_token = link.token;
-      link.watch =
-          std::make_unique<PrefixWatch>(link.channel, NewContext(link), [this] { worker_.Wake(); });
+      link.watch_token = link.connection.token();
+      link.watch = std::make_unique<PrefixWatch>(
+          link.connection.channel(), link.connection.NewContext(), [this] { worker_.Wake(); });
     }
     link.watch->Add(tag, prefix.key, list->header().revision());
   }
@@ -272,14 +265,14 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
     Disconnect(link, kListRetryDelay);
     bool has_reachable_node = true;
     for (auto& [tag, prefix] : prefixes_) {
-      if (prefix.link != &link || stopping_) continue;
+      if (prefix.link != &link || canceler_.is_canceled()) continue;
       // Without a quorum, one node's list is better than none. It may be outdated, so it never
       // replaces another list.
       if (!prefix.has_list && has_reachable_node) {
         const absl::StatusOr<pb::RangeResponse> list =
             List(link, prefix.key, /*serializable=*/true);
         has_reachable_node = !absl::IsUnavailable(list.status());
-        if (list.ok()) Accept(prefix, *list);
+        if (list.ok()) Accept(prefix, *list, MonotonicTime::InfinitePast());
       }
       prefix.state.OnOutage(start_time);
       prefix.list_time = clock_->Monotonic();
@@ -287,21 +280,25 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
       // The cause changes with each node that is tried, which is not worth waking every pool.
       if (!prefix.result || !absl::IsUnavailable(prefix.result->status())) Report(prefix, error);
     }
-    link.channel = nullptr;
+    link.connection.Disconnect();
   }
 
-  void Accept(Prefix& prefix, const pb::RangeResponse& list) {
+  // The list reflects all changes before `read_time`.
+  void Accept(Prefix& prefix, const pb::RangeResponse& list, MonotonicTime read_time) {
     std::vector<RegistryState::Key> keys;
     for (const mvccpb::KeyValue& entry : list.kvs())
-      keys.push_back({entry.key(), entry.value(), entry.mod_revision(), entry.lease()});
+      keys.push_back({entry.key(), entry.value(), entry.mod_revision(), entry.lease(),
+                      entry.create_revision()});
     const auto log_error = [this](const RegistryState::Key& key, const absl::Status& error) {
       log_->Warn("invalid registration; only its valid fields apply")
           .With("key", key.name)
           .With("error", error.message());
     };
     prefix.has_list = true;
-    Report(prefix,
-           prefix.state.Update(keys, list.header().raft_term(), clock_->Monotonic(), log_error));
+    Discovery discovery =
+        prefix.state.Update(keys, list.header().raft_term(), clock_->Monotonic(), log_error);
+    if (discovery.ownership) discovery.ownership->expiry = read_time + prefix.state.OwnershipTime();
+    Report(prefix, std::move(discovery));
   }
 
   void Report(Prefix& prefix, absl::StatusOr<Discovery> result) {
@@ -329,18 +326,15 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
 
         pb::LeaseTimeToLiveRequest request;
         request.set_id(lease);
-        pb::LeaseTimeToLiveResponse response;
-        absl::Status status = Connect(root, /*serializable=*/false);
-        if (status.ok())
-          status =
-              CallAsUser<pb::Lease>(root, &pb::Lease::Stub::LeaseTimeToLive, request, response);
-        if (absl::IsUnavailable(status)) {
-          if (root.channel != nullptr) Disconnect(root, kListRetryDelay);
+        const auto response =
+            root.connection.Call<pb::Lease>(&pb::Lease::Stub::LeaseTimeToLive, request);
+        if (absl::IsUnavailable(response.status())) {
+          if (root.connection.channel() != nullptr) Disconnect(root, kListRetryDelay);
           return lease_retry_time_ = clock_->Monotonic() + kListRetryDelay;
         }
         std::optional<RegistryState::Ttl> ttl;
-        if (status.ok() && response.ttl() >= 0)
-          ttl = {absl::Seconds(response.ttl()), absl::Seconds(response.grantedttl())};
+        if (response.ok() && response->ttl() >= 0)
+          ttl = {absl::Seconds(response->ttl()), absl::Seconds(response->grantedttl())};
         if (prefix.state.OnLeaseQueried(lease, ttl, now)) prefix.due_time = now;
       }
     }
@@ -359,96 +353,21 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
 
   void Disconnect(Link& link, absl::Duration delay) {
     DropWatch(link, delay);
-    link.channel = nullptr;
-  }
-
-  // Moves to the next ready node unless the link has one. A serializable read can also use a node
-  // that has lost its quorum.
-  absl::Status Connect(Link& link, bool serializable) {
-    if (link.channel != nullptr) return absl::OkStatus();
-    const std::vector<Backend>& nodes = link.view->backends;
-    for (size_t i = 0; i < nodes.size(); ++i) {
-      const Backend& node = nodes[++link.node_index % nodes.size()];
-      if (node.state != BackendState::kReady && !(serializable && node.is_last_resort)) continue;
-      link.address = node.address;
-      link.cluster_uuid = link.view->cluster_uuid;
-      link.channel = access_.Connect(link.address, kStoreCallTimeout);
-      return absl::OkStatus();
-    }
-    return absl::UnavailableError(absl::StrCat("pool ", link.view->pool, " has no ready backend"));
+    link.connection.Disconnect();
   }
 
   absl::StatusOr<pb::RangeResponse> List(Link& link, const std::string& prefix, bool serializable) {
-    RETURN_IF_ERROR(Connect(link, serializable));
     pb::RangeRequest request;
     request.set_serializable(serializable);
     request.set_key(prefix);
     request.set_range_end(etcd::PrefixEnd(prefix));
     request.set_limit(kMaxKeysPerPrefix);
-    pb::RangeResponse response;
-    RETURN_IF_ERROR(CallAsUser<pb::KV>(link, &pb::KV::Stub::Range, request, response));
+    ASSIGN_OR_RETURN(pb::RangeResponse response,
+                     link.connection.Call<pb::KV>(&pb::KV::Stub::Range, request,
+                                                  {.needs_quorum = !serializable}));
     if (!response.more()) return response;
     return absl::ResourceExhaustedError(absl::StrCat("the prefix has more than ", kMaxKeysPerPrefix,
                                                      " keys; delete some, or use a longer one"));
-  }
-
-  // Like Call(), but logs in and repeats the call if the store denies it.
-  template <class Service>
-  absl::Status CallAsUser(Link& link, auto method, const auto& request, auto& response) {
-    const absl::Status status = Call<Service>(link, method, request, response);
-    // etcd reports a missing or outdated token as InvalidArgument.
-    const bool lacks_token = absl::IsUnauthenticated(status) || absl::IsInvalidArgument(status);
-    if (access_.user.empty() || !(lacks_token || absl::IsPermissionDenied(status))) return status;
-
-    // A wrong password or a missing permission must not cause a login for every prefix.
-    if (clock_->Monotonic() < link.login_time + kLoginRetryDelay) {
-      RETURN_IF_ERROR(link.login_status);
-      if (!lacks_token) return status;
-    }
-    RETURN_IF_ERROR(LogIn(link));
-    return Call<Service>(link, method, request, response);
-  }
-
-  absl::Status LogIn(Link& link) {
-    pb::AuthenticateRequest request;
-    request.set_name(access_.user);
-    request.set_password(access_.password);
-    pb::AuthenticateResponse response;
-    link.token.clear();
-    link.login_status = Call<pb::Auth>(link, &pb::Auth::Stub::Authenticate, request, response);
-    link.token = response.token();
-    link.login_time = absl::IsUnavailable(link.login_status) ? MonotonicTime::InfinitePast()
-                                                             : clock_->Monotonic();
-    return link.login_status;
-  }
-
-  // Makes a unary call. A timeout is reported as Unavailable.
-  template <class Service>
-  absl::Status Call(const Link& link, auto method, const auto& request, auto& response) {
-    const std::shared_ptr<grpc::ClientContext> context = NewContext(link);
-    context->set_deadline(absl::ToChronoTime(absl::Now() + kStoreCallTimeout));
-    const grpc::Status status =
-        std::invoke(method, *Service::NewStub(link.channel), context.get(), request, &response);
-    if (status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED ||
-        status.error_code() == grpc::StatusCode::CANCELLED)
-      return absl::UnavailableError(link.address + " did not respond");
-    const bool is_transport_error = status.error_code() == grpc::StatusCode::UNAVAILABLE;
-    return {static_cast<absl::StatusCode>(status.error_code()),
-            absl::StrCat(link.address, ": ",
-                         is_transport_error ? DescribeError(status) : status.error_message())};
-  }
-
-  // Returns a context that the destructor cancels.
-  std::shared_ptr<grpc::ClientContext> NewContext(const Link& link) {
-    auto context = std::make_shared<grpc::ClientContext>();
-    if (!link.token.empty()) context->AddMetadata(etcd::kTokenKey, link.token);
-    // This tells a move that the watcher can follow it.
-    context->AddMetadata(etcd::kMapVersionKey, absl::StrCat(map_version_));
-    if (!link.cluster_uuid.empty()) context->AddMetadata(etcd::kClusterKey, link.cluster_uuid);
-    const absl::MutexLock lock(&mutex_);
-    if (stopping_) context->TryCancel();
-    current_context_ = context;
-    return context;
   }
 
   const std::shared_ptr<const Control> store_;
@@ -467,8 +386,7 @@ class GrpcRegistryWatcher final : public RegistryWatcher {
   absl::Mutex mutex_;
   uint64_t last_tag_ ABSL_GUARDED_BY(mutex_) = 0;
   std::map<uint64_t, Prefix> new_prefixes_ ABSL_GUARDED_BY(mutex_);
-  std::weak_ptr<grpc::ClientContext> current_context_ ABSL_GUARDED_BY(mutex_);
-  std::atomic<bool> stopping_ = false;
+  CallCanceler canceler_;
   ThreadWorker worker_{"registry"};
 };
 

@@ -4,6 +4,7 @@
 // The watcher has one connection and one watch stream per shard. It lists a prefix whenever the
 // stream reports a change, and also lists the prefixes in turn, at a fixed maximum rate. It
 // therefore needs no separate handling for compactions, restores, expired tokens or silent nodes.
+// The prefix of a pool with owners is listed several times per TTL, which extends their expiry.
 //
 // Thread-safe. The watcher runs on its own thread.
 #ifndef SYNOD_BALANCER_CONTROL_REGISTRY_WATCHER_H_
@@ -36,7 +37,7 @@ class RegistryWatcher {
   // Follows `prefix`, which must end with a slash, until the result is destroyed. That waits for a
   // callback in progress. For `uses_tls`, see ParseRegistration().
   virtual std::unique_ptr<LifetimeGuard> Follow(std::string prefix, bool uses_tls,
-                                                Callback on_result) = 0;
+                                                RegistryMode mode, Callback on_result) = 0;
 };
 
 }  // namespace synod::balancer

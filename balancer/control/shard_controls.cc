@@ -4,6 +4,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "balancer/control/core/shard_tracker.h"
+#include "balancer/control/pool_overrides.h"
 
 namespace synod::balancer {
 namespace {
@@ -16,6 +17,11 @@ ControlOptions InheritOptions(ControlOptions options, const shardpb::Shard& shar
   options.seeds = Seeds();
   options.seeds.addresses = std::move(seeds);
   options.registry = nullptr;
+  Overrides own = OverridesOf(options, shard.name());
+  // A new override of the whole pool ends the shard's local changes, even if its value is not new.
+  if (const auto whole = OverridesOf(options).policy; whole && !own.policy)
+    own.policy = {policy, whole->version};
+  options.overrides = OverridesByShard{{"", std::move(own)}};
   options.settings.policy = policy;
   options.settings.weights.clear();
   options.own_conditions = nullptr;

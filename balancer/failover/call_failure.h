@@ -28,8 +28,9 @@ struct CallFailure {
   std::optional<Shedding> shedding = {};     // Set if the call was rejected to reduce the load.
   absl::Duration retry_delay = {};           // For such a call, when it is worth repeating.
   const RouteRule* shedding_rule = nullptr;  // The route whose limit applies, if not the call's.
-  bool is_safe_to_repeat = false;            // Even if the call was executed.
-  absl::string_view exact_message = {};      // If set, a constant that the client gets instead.
+  bool is_denial = false;  // The routes exclude the caller, so the call says nothing about them.
+  bool is_safe_to_repeat = false;        // Even if the call was executed.
+  absl::string_view exact_message = {};  // If set, a constant that the client gets instead.
 };
 
 }  // namespace synod::balancer

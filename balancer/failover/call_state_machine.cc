@@ -339,8 +339,7 @@ void CallStateMachine::OnViewChanged() {
   } else if (state_ == State::kBackingOff) {
     retry_state_.OnViewChanged();
     SetTimer(absl::ZeroDuration());
-  } else if (state_ >= State::kConnecting &&
-             retry_state_.ShouldMove(route_, *context_->view, is_open())) {
+  } else if (state_ >= State::kConnecting && ShouldMove()) {
     SetTimer(absl::ZeroDuration());
   }
 }
@@ -388,11 +387,30 @@ bool CallStateMachine::DetectStall(absl::Duration silence) {
   return true;
 }
 
+bool CallStateMachine::HasLostOwner() const {
+  const std::optional<Ownership>& current = context_->view->ownership;
+  if (!current) return false;
+  // The same replica may have won again with another key, which the call does not carry.
+  const std::optional<Ownership>& earlier = route_.view->ownership;
+  if (current->election_revision != (earlier ? earlier->election_revision : 0)) return true;
+  const Backend* const owner = context_->router.FindOwner(hash_key());
+  return owner == nullptr || owner->address != route_.backend->address;
+}
+
+bool CallStateMachine::ShouldMove() const {
+  const View& view = *context_->view;
+  // A generic call cannot move once it has been sent, so it must not be sent against a new view.
+  if (view.generic && !is_open()) {
+    const Backend* const backend = view.Find(route_.backend->address);
+    if ((backend != nullptr && backend->is_drained) || HasLostOwner()) return true;
+  }
+  return retry_state_.ShouldMove(route_, view, is_open());
+}
+
 void CallStateMachine::MoveOrRebalance() {
   const std::shared_ptr<const View> before = std::move(view_before_rebalance_);
   std::optional<Route> target;
-  if (stall_ != Stall::kMovePending &&
-      !retry_state_.ShouldMove(route_, *context_->view, is_open())) {
+  if (stall_ != Stall::kMovePending && !ShouldMove()) {
     if (before == nullptr) return;
     target = context_->router.Pick({.path = headers_.Get(":path"), .hash_key = hash_key()}, Now());
     const Backend* const backend = target->backend;

@@ -215,6 +215,8 @@ class CallStateMachine {
   int concurrency() const { return stats_.concurrency(); }
   bool has_connected() const { return has_connected_; }
   bool has_response_begun() const { return response_ != Response::kNone; }
+  // Returns true if the pool has owners, and route().backend is no longer that of this call.
+  bool HasLostOwner() const;
 
  protected:
   enum class State : uint8_t {
@@ -285,6 +287,7 @@ class CallStateMachine {
   void CarryOut(const Verdict& verdict);
 
   void Wait(State state, absl::Duration delay);
+  bool ShouldMove() const;
   void MoveOrRebalance();
   void SetTimer(absl::Duration delay);
   void CancelTimer();

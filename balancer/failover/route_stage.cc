@@ -6,6 +6,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/failover/call_state_machine.h"
 #include "common/base/escaping.h"
+#include "common/etcd/metadata.h"
 
 namespace synod::balancer {
 namespace {
@@ -45,6 +46,15 @@ Step RouteStage::Before(CallStateMachine& call) {
   call.set_route(call.retry_state().Pick(call.context().router, call.request_headers().Get(":path"),
                                          call.Now(), call.hash_key(), call.method_id()));
   return Step::Continue();
+}
+
+// With these values, the winner can make its writes depend on still being the winner.
+void RouteStage::OnSend(CallStateMachine& call) {
+  const std::optional<Ownership>& ownership = call.route().view->ownership;
+  if (!ownership || !ownership->is_elected) return;
+  HeaderList& headers = call.request_headers();
+  headers.SetOrAdd(etcd::kElectionKeyKey, PercentEncode(ownership->election_key));
+  headers.SetOrAdd(etcd::kElectionRevisionKey, absl::StrCat(ownership->election_revision));
 }
 
 Verdict RouteStage::After(CallStateMachine& call, AttemptError& error) {

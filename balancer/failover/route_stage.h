@@ -13,6 +13,7 @@ class RouteStage final : public Stage {
  public:
   // If no backend is usable, the route has none, and the call backs off after the last stage.
   Step Before(CallStateMachine& call) override;
+  void OnSend(CallStateMachine& call) override;
   // Never accepts an error that has no response.
   Verdict After(CallStateMachine& call, AttemptError& error) override;
 };

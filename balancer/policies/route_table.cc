@@ -8,6 +8,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "balancer/policies/authority.h"
+#include "common/base/status_macros.h"
 #include "common/etcd/methods.h"
 
 namespace synod::balancer {
@@ -172,6 +173,33 @@ void RouteTable::Add(absl::string_view service, absl::string_view method, RouteR
   }
 }
 
+void RouteTable::ReserveClusterApi(RouteTable table) {
+  pools_.insert_range(table.pools_);
+  cluster_api_ = std::make_shared<RouteTable>(std::move(table));
+}
+
+void RouteTable::CopyClusterAccess(const RouteTable& other) {
+  access_ = other.cluster_api_ != nullptr ? other.cluster_api_->access_ : other.access_;
+}
+
+bool RouteTable::needs_certificates() const {
+  return access_.needs_certificates() ||
+         (cluster_api_ != nullptr && cluster_api_->needs_certificates());
+}
+
+absl::Status RouteTable::CheckAccess(absl::string_view path,
+                                     std::span<const std::string> names) const {
+  if (cluster_api_ != nullptr) RETURN_IF_ERROR(cluster_api_->CheckAccess(path, names));
+  return IsReserved(path) ? absl::OkStatus() : access_.Check(path, names);
+}
+
+std::optional<std::string> RouteTable::FindClusterService() const {
+  for (const std::string& service : std::views::keys(pools_by_service_)) {
+    if (IsClusterApiPath(absl::StrCat("/", service, "/"))) return service;
+  }
+  return std::nullopt;
+}
+
 const RouteTable::RuleList* RouteTable::FindList(absl::string_view key) const {
   if (named_rules_.empty()) return nullptr;
   const auto found = named_rules_.find(key);
@@ -184,6 +212,7 @@ const RouteRule* RouteTable::FindExactly(absl::string_view key, const RouteHeade
 }
 
 RouteMatch RouteTable::Find(absl::string_view path, const HeaderList& headers) const {
+  if (IsReserved(path)) return cluster_api_->Find(path, headers);
   CallHeaders call_headers(headers);
   Matches matches;
   // After the first match, the remaining rules matter only for their limits.
@@ -203,6 +232,7 @@ const RouteRule* RouteTable::FindNamed(absl::string_view path, const HeaderList&
 }
 
 std::set<std::string> RouteTable::PoolsOf(absl::string_view service) const {
+  if (IsReserved(absl::StrCat("/", service, "/"))) return cluster_api_->PoolsOf(service);
   std::set<std::string> pools;
   const auto add = [&](absl::string_view name) {
     if (const auto found = pools_by_service_.find(name); found != pools_by_service_.end())
@@ -214,6 +244,7 @@ std::set<std::string> RouteTable::PoolsOf(absl::string_view service) const {
 }
 
 bool RouteTable::IsPoolOf(absl::string_view service, const std::string& pool) const {
+  if (IsReserved(absl::StrCat("/", service, "/"))) return cluster_api_->IsPoolOf(service, pool);
   const auto has_pool = [&](absl::string_view name) {
     const auto found = pools_by_service_.find(name);
     return found != pools_by_service_.end() && found->second.contains(pool);
@@ -226,6 +257,8 @@ std::vector<std::pair<const RouteRule*, const RouteRule*>> RouteTable::MatchRule
     const RouteTable& next) const {
   // A new rule for some headers, such as a canary's, is not paired with the general rule.
   std::vector<std::pair<const RouteRule*, const RouteRule*>> pairs;
+  if (cluster_api_ != nullptr && next.cluster_api_ != nullptr)
+    pairs = cluster_api_->MatchRules(*next.cluster_api_);
   for (const RouteRule& rule : next.catch_all_rules_.rules()) {
     if (const RouteRule* own = catch_all_rules_.FindExactly(rule.headers))
       pairs.emplace_back(own, &rule);
@@ -271,6 +304,7 @@ std::vector<RouteResult> RouteTable::Results(MonotonicTime now) const {
   std::sort(rules.begin() + static_cast<ptrdiff_t>(named_count), rules.end(), TakesPrecedence);
 
   for (const RouteRule* rule : rules) add(*rule);
+  if (cluster_api_ != nullptr) results.append_range(cluster_api_->Results(now));
   results.push_back(unmatched_stats_->Read("(no route)", "", now));
   if (results.back().calls == 0) results.pop_back();
   return results;

@@ -20,6 +20,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/overload/rate_limiter.h"
+#include "balancer/policies/access_rules.h"
 #include "balancer/policies/route_stats.h"
 #include "balancer/view/completed_calls.h"
 #include "common/http/header_list.h"
@@ -103,6 +104,26 @@ class RouteTable {
   // `service` is empty too. An earlier rule for exactly the same calls stays in effect.
   void Add(absl::string_view service, absl::string_view method, RouteRule rule);
 
+  // Restricts the callers of a method, a service or all calls, which are named as for Add().
+  void Restrict(absl::string_view service, absl::string_view method,
+                std::shared_ptr<const AllowList> list) {
+    access_.Add(service, method, std::move(list));
+  }
+  // Leaves the calls to a cluster's API to `table`, whose access rules then apply to all calls.
+  void ReserveClusterApi(RouteTable table);
+  // Replaces the access rules with those that apply to the calls to a cluster's API in `other`.
+  void CopyClusterAccess(const RouteTable& other);
+
+  bool restricts_access() const { return !access_.empty() || cluster_api_ != nullptr; }
+  bool needs_certificates() const;  // See AccessRules, also for the next method.
+  absl::Status CheckAccess(absl::string_view path, std::span<const std::string> names) const;
+
+  // Returns a service of a cluster's API that a rule names, if there is one.
+  std::optional<std::string> FindClusterService() const;
+
+  // Set while the routes have yet to be read from the store.
+  bool is_pending = false;
+
   // Finds the rules that match a call to `path` (/package.Service/Method). The most specific one is
   // for its method, or else for its service, or else for all calls. Among rules with the same name,
   // the one with the most headers comes first, and then the one that was added first.
@@ -149,6 +170,9 @@ class RouteTable {
     std::map<std::string, size_t> name_counts_;
   };
 
+  bool IsReserved(absl::string_view path) const {
+    return cluster_api_ != nullptr && IsClusterApiPath(path);
+  }
   const RuleList* FindList(absl::string_view key) const;
   const RouteRule* FindExactly(absl::string_view key, const RouteHeaders& headers) const;
 
@@ -157,6 +181,8 @@ class RouteTable {
   absl::flat_hash_map<std::string, RuleList> named_rules_;
   RuleList catch_all_rules_;
   bool has_limits_ = false;
+  AccessRules access_;
+  std::shared_ptr<const RouteTable> cluster_api_;  // See ReserveClusterApi(). May be null.
   std::set<std::string> pools_;
   // The empty name stands for the rules for all calls.
   absl::flat_hash_map<std::string, std::set<std::string>> pools_by_service_;

@@ -38,6 +38,14 @@ bool WasTried(const Attempt& attempt, const Backend& backend) {
   return std::ranges::count(attempt.tried_addresses, backend.address) > 0;
 }
 
+// An owner has no substitute, so only evidence that a call would fail makes the call wait. A
+// standby may report NOT_SERVING until just after it has won, so that does not count in an
+// election.
+bool TakesCalls(const Backend& owner, const Ownership& ownership) {
+  if (owner.state == BackendState::kUnhealthy) return ownership.is_elected;
+  return owner.state == BackendState::kReady || owner.is_last_resort;
+}
+
 std::string DescribeBackend(const Backend& backend, const Attempt& attempt) {
   std::string text = absl::StrCat(backend.NameAndAddress(), " ", backend.StateName());
   if (backend.role != BackendRole::kVoter) {
@@ -146,6 +154,10 @@ void Router::SetView(std::shared_ptr<const View> view) {
 
 void Router::IndexBackends() {
   readiness_ = Readiness::kNone;
+  large_pool_.reset();
+  key_owners_.clear();
+  if (view_->ownership) return IndexOwners();
+
   for (const Backend& backend : view_->backends) {
     if (backend.role != BackendRole::kVoter || backend.state != BackendState::kReady) continue;
     readiness_ = std::max(
@@ -155,12 +167,47 @@ void Router::IndexBackends() {
   FindCandidates({}, MethodClass::kRead);
   ApplyZeroWeights();
   active_ = candidates_;
-  large_pool_.reset();
-  key_owners_.clear();
   if (!view_->generic || view_->backends.size() <= kMaxScannedBackends) return;
   // Without a warm backend among the preferred ones, slow start must spill over to other zones.
   const absl::Span<const Backend* const> preferred = PreferLocalZone();
   if (!std::ranges::all_of(preferred, IsInSlowStart)) large_pool_.emplace(preferred);
+}
+
+void Router::IndexOwners() {
+  active_.clear();
+  for (const std::string& address : view_->ownership->owners) {
+    const Backend* const owner = active_.emplace_back(view_->Find(address));
+    SYNOD_CHECK(owner != nullptr) << "the owner " << address << " is not a backend";
+    if (TakesCalls(*owner, *view_->ownership)) readiness_ = Readiness::kReady;
+  }
+}
+
+const Backend* Router::FindOwner(absl::string_view hash_key) {
+  if (active_.empty()) return nullptr;
+  if (view_->ownership->is_elected) return active_.front();
+  return FindOwnerOfKey({MethodClass::kRead, MonotonicTime(), &random_, hash_key});
+}
+
+// The control plane empties the pool at its expiry, but after a pause of the whole process, a
+// worker may run first.
+void Router::PickOwner(const Attempt& attempt, MonotonicTime now, Route& route) {
+  const Ownership& ownership = *view_->ownership;
+  const bool has_expired = now >= ownership.expiry;
+  const Backend* const owner = has_expired ? nullptr : FindOwner(attempt.hash_key);
+  if (owner != nullptr && TakesCalls(*owner, ownership) && !WasTried(attempt, *owner)) {
+    route.backend = owner;
+    return;
+  }
+
+  const std::string cause =
+      has_expired ? "the balancer has not read the store within the TTL of the registrations; "
+                    "check its connection to the store"
+      : owner != nullptr ? "its only replica is " + DescribeBackend(*owner, attempt)
+      : ownership.is_elected
+          ? "the election has no winner with a valid registration; check the candidates"
+          : "all replicas are drained, or none is registered";
+  route.error = absl::StrCat("no backend available for ", attempt.path, " in pool ", view_->pool,
+                             ": ", cause);
 }
 
 Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
@@ -170,6 +217,11 @@ Route Router::Pick(const Attempt& attempt, MonotonicTime now) {
   route.load_class = view_->long_lived_methods[static_cast<size_t>(attempt.method)]
                          ? MethodClass::kStream
                          : route.method_class;
+  if (view_->ownership) {
+    PickOwner(attempt, now, route);
+    return route;
+  }
+
   const PickContext context{route.load_class, now, &random_, attempt.hash_key};
   if (large_pool_) route.backend = PickInLargePool(attempt, context);
   if (route.backend != nullptr) return route;

@@ -83,10 +83,18 @@ class Router {
   // backend receives a reduced share of the calls, except streams, during View::slow_start.
   // Backend::avoided_methods applies unless it would leave no candidate. If the call would have to
   // wait for the chosen backend, the policy chooses again among those that have room.
+  //
+  // None of this applies to a pool with View::ownership, where a call goes to its owner or nowhere.
   Route Pick(const Attempt& attempt, MonotonicTime now);
+
+  // Returns the owner of the calls with `hash_key`, or null if there is none. Precondition: the
+  // view has an ownership.
+  const Backend* FindOwner(absl::string_view hash_key);
 
  private:
   void IndexBackends();
+  void IndexOwners();
+  void PickOwner(const Attempt& attempt, MonotonicTime now, Route& route);
   const Backend* PickInLargePool(const Attempt& attempt, const PickContext& context);
   const Backend* FindOwnerOfKey(const PickContext& context);
   void FindCandidates(const Attempt& attempt, MethodClass method_class);

@@ -49,9 +49,12 @@ const RouteRule::Target& ChooseTarget(
   absl::string_view key_name;
   for (const RouteRule::Target& target : rule.targets) {
     const Router& router = router_of(target.pool);
-    if (router.readiness() > best) eligible.clear();
-    best = std::max(best, router.readiness());
-    if (router.readiness() == best) eligible.push_back(&target);
+    // Balancers differ in which pools are ready, but must agree on the owner of a key.
+    const Router::Readiness readiness =
+        router.view().ownership ? Router::Readiness::kReady : router.readiness();
+    if (readiness > best) eligible.clear();
+    best = std::max(best, readiness);
+    if (readiness == best) eligible.push_back(&target);
 
     // The pools can disagree on the key only after a policy has changed at run time. The order of
     // the targets must not decide then, because it changes with the weights.

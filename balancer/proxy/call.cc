@@ -38,7 +38,7 @@ Call::Call(Args&& args, const MethodTraits& traits, std::span<const RequestStage
       retry_memory_(&worker_.retry_memory, client_state_.id()) {
   ++worker_.counters.total;
   ++worker_.counters.open;
-  ++pool_.client_call_count;
+  pool_.client_calls.push_back(this);
   if (worker_.options.access_log == nullptr) return;
   log_state_ = std::make_unique<LogState>();
   backend_call_->AddStage<AttemptLogStage>(backend_call_, &log_state_->attempts);
@@ -47,7 +47,10 @@ Call::Call(Args&& args, const MethodTraits& traits, std::span<const RequestStage
 // A connection that is destroyed deletes the calls that have not ended.
 Call::~Call() {
   if (phase_ != Phase::kEnded) Close();
-  --pool_.client_call_count;
+  std::vector<Call*>& calls = pool_.client_calls;
+  calls[index_] = calls.back();
+  calls[index_]->index_ = index_;
+  calls.pop_back();
 }
 
 void Call::SetRelay(std::unique_ptr<Relay> relay) {
@@ -346,6 +349,7 @@ void Call::Fail(CallFailure failure) {
   backend_call_->AdjustFailure(failure);
 
   shedding_ = failure.shedding;
+  is_denied_ = failure.is_denial;
   if (failure.shedding_rule != nullptr) shedding_rule_ = failure.shedding_rule;
   if (shedding_) LogShedding();
   // RESOURCE_EXHAUSTED with a pushback invites a retry of a call that was never executed.
@@ -471,8 +475,8 @@ void Call::RecordRouteResult(absl::StatusCode code) {
         std::ranges::contains(shedding_rule_->targets, pool_.view->pool, &RouteRule::Target::pool);
     StatsOf(has_pool ? *shedding_rule_ : *rule_).RecordShedding(*shedding_, worker_.loop.now());
   }
-  StatsOf(*rule_).RecordError(code, path, is_grpc_ && method_ == nullptr && !shedding_,
-                              worker_.loop.now());
+  StatsOf(*rule_).RecordError(
+      code, path, is_grpc_ && method_ == nullptr && !shedding_ && !is_denied_, worker_.loop.now());
 }
 
 void Call::RecordCompletion(absl::StatusCode code) {

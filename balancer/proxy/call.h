@@ -111,6 +111,7 @@ class Call final : public Exchange, private Http2Stream {
 
   bool request_ended() const { return request_end_time_.has_value(); }
   bool response_started() const { return phase_ != Phase::kAwaitingResponse; }
+  bool is_complete() const { return phase_ >= Phase::kComplete; }
   bool is_client_connected() const { return phase_ != Phase::kEnded && !client_session_->closed(); }
   bool is_draining() const { return is_draining_; }  // The balancer is shutting down.
 
@@ -121,6 +122,9 @@ class Call final : public Exchange, private Http2Stream {
   const etcd::MethodInfo* method() const { return method_; }
   const RouteRule& rule() const { return *rule_; }
   const Caller& caller() const { return caller_; }  // Set when the request headers arrive.
+
+  // Since when the call has been with a backend that no longer owns it. See call_review.h.
+  std::optional<MonotonicTime> displacement_time;
 
  private:
   // The phase only ever advances.
@@ -193,6 +197,7 @@ class Call final : public Exchange, private Http2Stream {
   const std::span<const RequestStage> request_stages_;
   std::unique_ptr<LogState> log_state_;  // Null without an access log.
   Caller caller_;
+  size_t index_ = pool_.client_calls.size();  // The position in that list.
 
   BackendCall first_backend_call_;
   std::vector<std::unique_ptr<BackendCall>> more_backend_calls_;
@@ -204,6 +209,7 @@ class Call final : public Exchange, private Http2Stream {
   bool is_relay_finished_ = false;
   bool is_completion_recorded_ = false;
   bool is_draining_ = false;
+  bool is_denied_ = false;
   bool discarding_request_ = false;
   std::optional<Shedding> shedding_;
   const RouteRule* shedding_rule_ = rule_.get();  // A less specific rule's rate limit may apply.

@@ -6,6 +6,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
 #include "balancer/policies/authority.h"
 #include "common/base/escaping.h"
@@ -32,7 +33,9 @@ bool IsReservedForBalancer(absl::string_view name) {
          name == etcd::kBalancerUrlKey || name == kOriginKey || name == etcd::kResumeWatchKey ||
          name == etcd::kResumeRevisionKey || name == etcd::kAlreadyQueuedKey ||
          name == etcd::kContinuationKey || name == etcd::kWatchRedirectsKey ||
-         name == etcd::kVoucherKey || name == etcd::kMapVersionKey || name == etcd::kClockKey;
+         name == etcd::kVoucherKey || name == etcd::kMapVersionKey || name == etcd::kClockKey ||
+         name == etcd::kBalancerNameKey || name == etcd::kElectionKeyKey ||
+         name == etcd::kElectionRevisionKey;
 }
 
 constexpr int kPredictionsPerLargeResponse = 32;
@@ -74,17 +77,23 @@ std::optional<std::string> FindForwardedClient(const HeaderList& headers,
   return client;
 }
 
-// Returns the first URI of a certificate, such as its SPIFFE ID, or else its first DNS name.
-absl::string_view FindAlternativeName(absl::string_view identity) {
+// A CA that checks the URIs in a request may accept any text as another kind of name.
+bool LooksLikeUri(absl::string_view name) {
+  return absl::StrContains(name, "://");
+}
+
+// Returns the URIs of a certificate, such as its SPIFFE ID, and then its DNS names.
+std::vector<std::string> ListAlternativeNames(absl::string_view identity) {
   // The subject may contain any delimiter, and ends at the last quotation mark.
   identity.remove_prefix(identity.rfind('"') + 1);
-  for (const absl::string_view label : {";URI=", ";DNS="}) {
-    const size_t position = identity.find(label);
-    if (position == identity.npos) continue;
-    identity.remove_prefix(position + label.size());
-    return identity.substr(0, identity.find(';'));
+  std::vector<std::string> names;
+  for (const absl::string_view label : {"URI=", "DNS="}) {
+    for (absl::string_view field : absl::StrSplit(identity, ';')) {
+      if (absl::ConsumePrefix(&field, label) && (label == "URI=" || !LooksLikeUri(field)))
+        names.emplace_back(field);
+    }
   }
-  return "";
+  return names;
 }
 
 // Implements ProxyOptions::identify_callers.
@@ -123,10 +132,19 @@ const std::string& ClientState::certificate_identity() {
   return *certificate_identity_;
 }
 
+const std::vector<std::string>& ClientState::certificate_names() {
+  if (certificate_names_) return *certificate_names_;
+  std::vector<std::string>& names =
+      certificate_names_.emplace(ListAlternativeNames(certificate_identity()));
+  const std::string& common_name = connection_.peer_name();
+  if (!common_name.empty() && !LooksLikeUri(common_name)) names.insert(names.begin(), common_name);
+  return names;
+}
+
 const std::string& ClientState::certificate_name() {
-  if (!connection_.peer_name().empty()) return connection_.peer_name();
-  if (!certificate_name_) certificate_name_.emplace(FindAlternativeName(certificate_identity()));
-  return *certificate_name_;
+  const std::string& common_name = connection_.peer_name();
+  return common_name.empty() && !certificate_names().empty() ? certificate_names_->front()
+                                                             : common_name;
 }
 
 Caller ClientState::IdentifyClient(const HeaderList& headers) {

@@ -9,6 +9,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "balancer/proxy/options.h"
 #include "common/http/header_list.h"
@@ -60,6 +61,8 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   bool uses_service_port() const { return connection_.listener_index > 0; }
   const ProxyOptions& options() const { return options_; }
   const std::string& certificate_identity();  // See HttpSession::PeerIdentity().
+  // Returns the common name, the URIs and the DNS names of the verified certificate.
+  const std::vector<std::string>& certificate_names();
   // Returns false if the values that identify clients would crowd out HPACK's table.
   bool may_index_identity() const;
 
@@ -76,7 +79,7 @@ class ClientState : public std::enable_shared_from_this<ClientState> {
   ClientId id_;
   std::string id_header_;                            // The value of kClientKey.
   std::optional<std::string> certificate_identity_;  // Caches HttpSession::PeerIdentity().
-  std::optional<std::string> certificate_name_;
+  std::optional<std::vector<std::string>> certificate_names_;
   MethodId large_response_method_ = MethodId::kOther;
   size_t large_response_bytes_ = 0;
   int remaining_predictions_ = 0;

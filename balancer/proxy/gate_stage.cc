@@ -141,11 +141,11 @@ bool GateStage::LooksLikeStream() const {
 bool GateStage::HasBackendChanged() const {
   const Backend& before = *call_.route().backend;
   const Backend* const now = call_.context().view->Find(before.address);
-  return now == nullptr || now->state != before.state;
+  return now == nullptr || now->state != before.state || call_.HasLostOwner();
 }
 
 bool GateStage::HasOtherBackendRoom() const {
-  if (!call_.hash_key().empty()) return false;
+  if (!call_.hash_key().empty() || call_.context().view->ownership) return false;
   const BackendGate::Call description = Describe();
   const Route route = call_.context().router.Pick(
       {.path = description.path, .method = call_.method_id(), .timeout = description.timeout},

@@ -15,7 +15,9 @@ namespace {
 // These stages run once per call.
 constexpr auto kGenericRequestStages = std::to_array<RequestStage>({
     CheckProtocol,
+    CheckAccess,
     RequireGrpc,
+    RequireHashKey,
     LimitRate,
     DescribeCaller,
     DetectLoop,

@@ -46,6 +46,39 @@ std::optional<CallFailure> RequireGrpc(Request& request) {
       .http_status = kHttpUnsupportedMediaType};
 }
 
+std::optional<CallFailure> RequireHashKey(Request& request) {
+  const View& view = *request.pool.view;
+  if (!view.ownership || view.ownership->is_elected ||
+      !request.headers.Get(view.hash_metadata_key).empty())
+    return std::nullopt;
+  // Any replica can describe the service, and tools such as grpcurl send no key for that.
+  const absl::string_view path = request.headers.Get(":path");
+  if (absl::StartsWith(path, "/grpc.reflection.") || absl::StartsWith(path, "/grpc.health."))
+    return std::nullopt;
+  return CallFailure{
+      .code = absl::StatusCode::kInvalidArgument,
+      .reason = absl::StrCat("pool ", view.pool,
+                             " gives each key one replica, but the call has no metadata ",
+                             view.hash_metadata_key),
+      .advice = "send the key"};
+}
+
+std::optional<CallFailure> FindDenial(const ProxyWorker& worker, ClientState& client,
+                                      const HeaderList& headers) {
+  const RouteTable& routes = *worker.routes();
+  if (!routes.restricts_access()) return std::nullopt;
+  const absl::Status status = routes.CheckAccess(headers.Get(":path"), client.certificate_names());
+  if (status.ok()) return std::nullopt;
+  return CallFailure{.code = status.code(),
+                     .reason = std::string(status.message()),
+                     .advice = "see the key 'allow' of the routes",
+                     .is_denial = true};
+}
+
+std::optional<CallFailure> CheckAccess(Request& request) {
+  return FindDenial(request.pool.worker, request.client, request.headers);
+}
+
 std::optional<CallFailure> LimitRate(Request& request) {
   if (request.limits.rate_limited_rules.empty()) return std::nullopt;
   ProxyWorker& worker = request.pool.worker;

@@ -37,6 +37,8 @@ using RequestStage = std::optional<CallFailure> (*)(Request& request);
 
 // Rejects the requests that no pool can serve.
 std::optional<CallFailure> CheckProtocol(Request& request);
+// Rejects a caller that the key `allow` of a route excludes.
+std::optional<CallFailure> CheckAccess(Request& request);
 // Applies the rate limits of all matching routes.
 std::optional<CallFailure> LimitRate(Request& request);
 // Shortens the client's timeout to that of the route.
@@ -45,6 +47,8 @@ std::optional<CallFailure> ApplyRouteTimeout(Request& request);
 // The remaining stages are for generic pools.
 
 std::optional<CallFailure> RequireGrpc(Request& request);
+// In an exclusive pool, rejects a call that has no hash key, and thus no owner.
+std::optional<CallFailure> RequireHashKey(Request& request);
 // Tells the backend who is calling, and removes what the client may have forged.
 std::optional<CallFailure> DescribeCaller(Request& request);
 // Rejects a call that has returned to this balancer, or has passed too many proxies.
@@ -52,6 +56,9 @@ std::optional<CallFailure> DetectLoop(Request& request);
 // Sets the retry rules and the method's ID. Must follow the stages that change the timeout.
 std::optional<CallFailure> ChooseGenericRules(Request& request);
 
+// The work of CheckAccess(), for a call that is already open, or that has no stages.
+std::optional<CallFailure> FindDenial(const ProxyWorker& worker, ClientState& client,
+                                      const HeaderList& headers);
 // The work of DescribeCaller(), for a call that the balancer makes on behalf of `client`.
 void PrepareGenericRequest(const PoolContext& pool, ClientState& client, HeaderList& headers);
 

@@ -17,7 +17,7 @@ constexpr size_t kMaxVisitsPerPool = 2;
 Step SplitStage::Before(CallStateMachine& call) {
   const RetryState& retries = call.retry_state();
   const bool is_exhausted = call.route().backend == nullptr || retries.has_tried_all_backends();
-  if (!is_exhausted || retries.maybe_executed() ||
+  if (!is_exhausted || retries.maybe_executed() || call.context().view->ownership ||
       switch_count_ >= kMaxVisitsPerPool * rule_.targets.size())
     return Step::Continue();
   PoolContext* const next = FindOtherPool(call.context().view->pool);

@@ -4,7 +4,9 @@
 #include <utility>
 
 #include "absl/algorithm/container.h"
+#include "balancer/policies/split.h"
 #include "balancer/proxy/backend_call.h"
+#include "balancer/proxy/call_review.h"
 
 namespace synod::balancer {
 namespace {
@@ -23,6 +25,14 @@ bool HasNewlyReadyBackend(const View& before, const View& after) {
   return absl::c_any_of(after.backends, [&before](const Backend& backend) {
     return backend.state == BackendState::kReady && !IsReady(before, backend.address);
   });
+}
+
+// The expiry of the owners advances every few seconds, which concerns no open call.
+bool MayEndCalls(const View& before, const View& after) {
+  if (before.closed_backends != after.closed_backends) return true;
+  return after.ownership &&
+         (!before.ownership || before.ownership->owners != after.ownership->owners ||
+          before.ownership->election_revision != after.ownership->election_revision);
 }
 
 }  // namespace
@@ -55,13 +65,14 @@ PoolContext::~PoolContext() {
 
 void PoolContext::SetView(const View& new_view, const BackendTls& tls) {
   const std::shared_ptr<const View> previous = std::exchange(view, CopyViewForWorker(new_view));
+  if (router.readiness() != Router::Readiness::kNone) last_ready_time = worker.loop.now();
   router.SetView(view);
-  if (previous->ReadyVoterCount() > 0) last_ready_time = worker.loop.now();
   SetShardViews(tls, /*is_new_map=*/view->shard_map != previous->shard_map);
   if (view->cluster_uuid != previous->cluster_uuid && worker.pool_observer != nullptr)
     worker.pool_observer->OnPoolAbandoned(*this);
   connections.SetTls(tls);
   connections.SetView(*view);
+  if (MayEndCalls(*previous, *view)) worker.PoolOf(*root).needs_review = true;
   const bool should_rebalance = hides_failures() && HasNewlyReadyBackend(*previous, *view);
   for (BackendCall* call : backend_calls) {
     call->OnViewChanged();
@@ -100,7 +111,12 @@ void PoolContext::SetShardViews(const BackendTls& tls, bool is_new_map) {
   }
 }
 
+void PoolContext::ReviewCallsIfDue() {
+  if (needs_review) needs_review = ReviewCalls(*this);
+}
+
 void PoolContext::Sweep() {
+  ReviewCallsIfDue();
   for (BackendCall* call : backend_calls) call->CheckStall();
   connections.FreeRetired();
   std::erase_if(shard_pools, [this](const std::unique_ptr<PoolContext>& pool) {
@@ -111,13 +127,14 @@ void PoolContext::Sweep() {
 }
 
 bool PoolContext::SweepRemoved() {
+  ReviewCallsIfDue();
   if (worker.pool_observer != nullptr) worker.pool_observer->OnPoolAbandoned(*this);
   for (BackendCall* call : backend_calls) {
     if (view->generic) call->retry_state().StopWaiting();
   }
   if (backend_calls.empty()) connections.RetireAll();
   connections.FreeRetired();
-  bool is_unused = client_call_count == 0 && backend_calls.empty() && connections.empty();
+  bool is_unused = client_calls.empty() && backend_calls.empty() && connections.empty();
   for (const auto& pool : shard_pools) is_unused &= pool->SweepRemoved();
   return is_unused;
 }
@@ -131,7 +148,10 @@ bool PoolContext::hides_failures() const {
 absl::Duration PoolContext::MaxBackendWait(const RouteRule& rule) const {
   if (rule.wait_for_ready.has_value())
     return *rule.wait_for_ready ? absl::InfiniteDuration() : absl::ZeroDuration();
-  const absl::Duration limit = std::min(worker.options.max_wait, kBackendRestartTime);
+  // A dead owner is replaced only when its lease has expired.
+  const absl::Duration limit = view->ownership
+                                   ? worker.options.max_wait
+                                   : std::min(worker.options.max_wait, kBackendRestartTime);
   const bool is_ready = router.readiness() != Router::Readiness::kNone;
   return is_ready ? limit : last_ready_time + limit - worker.loop.now();
 }
@@ -159,6 +179,20 @@ void ProxyWorker::SetRouting(const Routing& routing, const PoolStatsMap& stats) 
   }
   has_cluster_pool_ =
       std::ranges::any_of(pools_, [](const auto& pool) { return !pool.second->view->generic; });
+
+  const auto review = [](PoolContext& pool) {
+    pool.needs_review = true;
+    pool.ReviewCallsIfDue();
+  };
+  for (const auto& [name, pool] : pools_) review(*pool);
+  for (const auto& pool : removed_pools_) review(*pool);
+}
+
+PoolContext& ProxyWorker::ChoosePool(const RouteRule& rule, const HeaderList& headers) {
+  const auto router_of = [this](const std::string& pool) -> const Router& {
+    return FindPool(pool)->router;
+  };
+  return *FindPool(ChooseTarget(rule, headers, router_of, random).pool);
 }
 
 PoolContext* ProxyWorker::FindPool(const std::string& name) const {

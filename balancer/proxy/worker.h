@@ -24,6 +24,7 @@
 namespace synod::balancer {
 
 class BackendCall;
+class Call;
 class ProxyWorker;
 
 // What the workers have observed of a pool, apart from its backends. All workers share it.
@@ -52,6 +53,10 @@ struct PoolContext : CallContext {
   // loses its connections and backends.
   void SetView(const View& new_view, const BackendTls& tls);
 
+  // Ends the calls that the routes or the view no longer permit (call_review.h). Should follow
+  // SetView(), once all pools are in place.
+  void ReviewCallsIfDue();
+
   // Must be called periodically. Finds stalled calls, and frees unused connections and shards.
   void Sweep();
   // Like Sweep(), but for a pool that has been removed. Returns true if it can be deleted.
@@ -70,7 +75,9 @@ struct PoolContext : CallContext {
   RetryBudget hedging_budget;  // See hedged_relay.h.
   ConnectionPool connections;
   std::vector<BackendCall*> backend_calls;  // Maintained by BackendCall.
-  size_t client_call_count = 0;  // Includes the calls that have moved on to another pool.
+  // Maintained by Call. Includes the calls that have moved on to another pool.
+  std::vector<Call*> client_calls;
+  bool needs_review = false;  // See ReviewCallsIfDue().
   // When the view last had a ready backend. Meaningful only while it has none.
   MonotonicTime last_ready_time = MonotonicTime::InfinitePast();
   std::vector<std::unique_ptr<PoolContext>> shard_pools;  // Includes removed shards.
@@ -102,7 +109,9 @@ class ProxyWorker final : private EventLoop::Handler {
   // See Proxy::SetRouting(). `stats` has an entry for each pool.
   void SetRouting(const Routing& routing, const PoolStatsMap& stats);
   const std::shared_ptr<const RouteTable>& routes() const { return routes_; }
-  PoolContext* FindPool(const std::string& name) const;      // Returns null if there is none.
+  PoolContext* FindPool(const std::string& name) const;  // Returns null if there is none.
+  // Returns the pool of `rule` that gets a call with `headers`.
+  PoolContext& ChoosePool(const RouteRule& rule, const HeaderList& headers);
   bool HasClusterPool() const { return has_cluster_pool_; }  // Whether any is a Synod cluster.
   // Returns the pool or shard that `context` is a part of. The reference is valid until control
   // returns to the event loop, and for as long as the pool has a BackendCall.

@@ -4,7 +4,6 @@
 
 #include "absl/strings/match.h"
 #include "balancer/cluster/cluster_call.h"
-#include "balancer/policies/split.h"
 #include "balancer/proxy/generic_call.h"
 #include "balancer/server/connection_state.h"
 #include "balancer/server/local_calls.h"
@@ -65,7 +64,7 @@ std::unique_ptr<Exchange> Dispatcher::Begin(const HeaderList& headers, ServerCon
 
   const std::shared_ptr<const RouteTable>& routes = worker_.routes();
   if (auto [rule, limits] = MatchCall(*routes, path, headers, method, is_grpc); rule != nullptr) {
-    PoolContext& pool = ChoosePool(*rule, headers);
+    PoolContext& pool = worker_.ChoosePool(*rule, headers);
     auto& [state, revisions] = ConnectionState::Of(*client);
     // Even a generic pool may consist of etcd servers.
     if (state->uses_service_port() &&
@@ -96,13 +95,6 @@ std::unique_ptr<Exchange> Dispatcher::Begin(const HeaderList& headers, ServerCon
                                           worker_.loop.now());
   }
   return serve_locally(method);
-}
-
-PoolContext& Dispatcher::ChoosePool(const RouteRule& rule, const HeaderList& headers) {
-  const auto router_of = [this](const std::string& pool) -> const Router& {
-    return worker_.FindPool(pool)->router;
-  };
-  return *worker_.FindPool(ChooseTarget(rule, headers, router_of, worker_.random).pool);
 }
 
 bool Dispatcher::MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const {

@@ -39,7 +39,6 @@ class Dispatcher final : public HttpService {
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* client) override;
 
  private:
-  PoolContext& ChoosePool(const RouteRule& rule, const HeaderList& headers);
   bool MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const;
 
   ProxyWorker worker_;

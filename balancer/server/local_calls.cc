@@ -12,6 +12,7 @@
 #include "absl/strings/str_cat.h"
 #include "balancer/cluster/requests/internal_call.h"
 #include "balancer/cluster/requests/request_stages.h"
+#include "balancer/proxy/request_stages.h"
 #include "balancer/server/connection_state.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/service.h"
@@ -86,6 +87,10 @@ class UnroutedCall final : public LocalCall {
     if (IsOwnHealthCheck(worker_.options, request_headers()))
       return End(absl::UnavailableError("the address leads back to this balancer"));
     const absl::string_view path = Metadata(":path");
+    if (worker_.routes()->is_pending && !IsClusterApiPath(path)) {
+      return End(absl::UnavailableError(
+          "synod-balancer: the stored routes have not been applied yet; see 'synodctl lb status'"));
+    }
     const absl::string_view reason = uses_service_port() && IsClusterApiPath(path)
                                          ? " on this port, which does not serve a Synod cluster"
                                          : "";
@@ -194,6 +199,8 @@ class ReflectionCall final : public LocalCall {
       if (has_all_requests_) End(absl::OkStatus());
       return;
     }
+    if (const std::optional<CallFailure> denial = FindDenial(worker_, client(), request_headers()))
+      return End({denial->code, "synod-balancer: " + denial->reason});
     v1::ReflectionRequest request;
     if (!request.ParseFromString(requests_.front()))
       return End(absl::InvalidArgumentError("the request cannot be parsed"));

@@ -4,6 +4,7 @@
 
 #include "absl/hash/hash.h"
 #include "absl/memory/memory.h"
+#include "absl/synchronization/blocking_counter.h"
 #include "absl/time/time.h"
 #include "balancer/server/dispatcher.h"
 #include "common/base/random.h"
@@ -110,10 +111,29 @@ void Proxy::SetView(std::shared_ptr<const View> view) {
   for (Dispatcher* dispatcher : dispatchers_) {
     ProxyWorker* const worker = &dispatcher->worker();
     worker->loop.Post([worker, view] {
-      if (PoolContext* pool = worker->FindPool(view->pool))
-        pool->SetView(*view, pool->connections.tls());
+      PoolContext* const pool = worker->FindPool(view->pool);
+      if (pool == nullptr) return;
+      pool->SetView(*view, pool->connections.tls());
+      pool->ReviewCallsIfDue();
     });
   }
+}
+
+void Proxy::AwaitWorkers() const {
+  const absl::MutexLock lock(&drain_mutex_);
+  if (is_drained_) return;
+  absl::BlockingCounter remaining(static_cast<int>(dispatchers_.size()));
+  for (Dispatcher* dispatcher : dispatchers_)
+    dispatcher->worker().loop.Post([&remaining] { remaining.DecrementCount(); });
+  remaining.Wait();
+}
+
+void Proxy::Drain() {
+  {
+    const absl::MutexLock lock(&drain_mutex_);
+    is_drained_ = true;
+  }
+  server_->Drain(options_.drain_timeout);
 }
 
 bool Proxy::HasSwitchedFromEtcd() const {

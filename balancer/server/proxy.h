@@ -67,6 +67,10 @@ class Proxy {
   // longer usable move to other backends if possible. Thread-safe.
   void SetView(std::shared_ptr<const View> view);
 
+  // Returns once every worker has the routes and views that were set before, or at once if Drain()
+  // has begun. Thread-safe.
+  void AwaitWorkers() const;
+
   // Returns the counters of the whole proxy and of `pool`. Thread-safe.
   ProxyCounters counters(const std::string& pool = kDefaultPool) const;
 
@@ -78,7 +82,7 @@ class Proxy {
   // end at once. Then fails the remaining streams with UNAVAILABLE, closes the connections and
   // joins the workers. Idempotent, and also called by the destructor. Must not be called from a
   // worker thread.
-  void Drain() { server_->Drain(options_.drain_timeout); }
+  void Drain();
 
  private:
   explicit Proxy(ProxyOptions options);
@@ -88,6 +92,8 @@ class Proxy {
   MemoryBudget retry_memory_;
   mutable absl::Mutex mutex_;
   PoolStatsMap pool_stats_ ABSL_GUARDED_BY(mutex_);
+  mutable absl::Mutex drain_mutex_;  // Keeps the workers running while AwaitWorkers() needs them.
+  bool is_drained_ ABSL_GUARDED_BY(drain_mutex_) = false;
   MemoryBudget json_memory_{options_.retry_memory_bytes};
   std::unique_ptr<GrpcServerLimits> json_limits_;
   std::unique_ptr<JsonGateway> gateway_;  // Null unless there is a kEtcdPool.

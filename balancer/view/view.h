@@ -10,6 +10,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -61,7 +62,9 @@ struct Backend {
   // True if the backend cannot be reached. The state is then kConnecting or kDraining. Not used for
   // routing.
   bool is_unreachable = false;
-  bool is_drained = false;         // By an operator. Not used for routing.
+  bool is_drained = false;  // By an operator, or by its registration.
+  // Set for a generic backend from a registry or from DNS, to the create revision of its key or 0.
+  std::optional<int64_t> discovery_revision = {};
   std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
   std::string zone = {};           // From --backend-zones. Empty if unknown.
   // Time at which the backend became ready, if it is in slow start. See View::slow_start.
@@ -86,6 +89,21 @@ enum class WriteRouting : uint8_t { kLeader, kPolicy };
 
 // The name of the pool that --backends defines.
 inline constexpr char kDefaultPool[] = "default";
+
+// In an exclusive or elected pool, each call has one owner, and no other backend may serve it. The
+// owner depends only on what the store says, so all balancers agree.
+struct Ownership {
+  bool operator==(const Ownership&) const = default;
+
+  // If true, the only owner is the winner of an election. Otherwise, ring_hash selects the owner.
+  bool is_elected = false;
+  std::vector<std::string> owners = {};  // Sorted addresses. Empty after `expiry`.
+  // The winner's key, and the revision that has created it.
+  std::string election_key = {};
+  int64_t election_revision = 0;
+  // After this time, the owners may have lost their leases without the balancer's knowledge.
+  MonotonicTime expiry = MonotonicTime::InfinitePast();
+};
 
 class PoolActivity;
 
@@ -127,6 +145,12 @@ struct View {
   std::bitset<kMethodIdCount> long_lived_methods = {};
   // The nodes withhold the shard map from this balancer, or would do so if there were one.
   bool lacks_credentials = false;
+  std::optional<Ownership> ownership = {};
+  std::set<std::string> closed_backends = {};  // The names of those whose open calls must end.
+  // These two are the last that the nodes have said, and are not used for routing. See the fields
+  // of the same names in synod.cluster.v1.View.
+  std::optional<uint64_t> settings_version = {};
+  bool auth_enabled = false;
 
   // The remaining fields are empty unless the cluster is sharded.
   std::string shard = {};    // The name of the shard. Empty for the root.

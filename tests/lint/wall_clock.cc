@@ -37,7 +37,7 @@ constexpr std::array kAllowedPaths = {
     "services/api/",                         // gRPC deadlines are wall-clock times.
     "services/tools/ctl/",                   // gRPC deadlines.
     "balancer/control/backend_monitor.cc",   // gRPC deadlines.
-    "balancer/control/registry_watcher.cc",  // gRPC deadlines.
+    "balancer/control/store_connection.cc",  // gRPC deadlines.
     "balancer/admin/admin_server.cc",        // gRPC deadlines.
     "balancer/server/proxy.cc",              // Seeds a random number generator.
     // Computes the age of the cluster, which must be measured across restarts.

@@ -69,6 +69,8 @@ struct NodeView {
   };
   std::optional<Restriction> restriction = {};
 
+  std::optional<uint64_t> settings_version = {};
+  bool auth_enabled = false;
   std::string shard_name = {};  // Empty unless the cluster is sharded.
   std::shared_ptr<const sharding::v1::Report> shard_report = {};
 };

@@ -32,7 +32,8 @@ struct BackendAttributes {
   // Takes the place of a missing weight if another backend has registered one. Each framework has
   // its own scale.
   uint32_t default_weight = 1;
-  bool has_expired = false;  // See registry_state.h.
+  bool has_expired = false;     // See registry_state.h.
+  int64_t create_revision = 0;  // Of the key. Set by RegistryState.
 };
 
 using DiscoveredBackends = std::map<std::string, BackendAttributes>;  // Keyed by host:port.

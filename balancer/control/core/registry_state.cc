@@ -1,6 +1,7 @@
 #include "balancer/control/core/registry_state.h"
 
 #include <algorithm>
+#include <ranges>
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
@@ -17,6 +18,10 @@ constexpr absl::Duration kMaxExpiryDelay = absl::Seconds(10);
 // A shorter outage may only be a pause of the balancer itself.
 constexpr absl::Duration kMinStallTime = absl::Seconds(1);
 constexpr absl::Duration kMaxOutageDetectionTime = absl::Seconds(5);
+// What OwnershipTime() assumes until a TTL is known, which is the shortest that a store grants by
+// default, and for a key without a lease.
+constexpr absl::Duration kUnknownTtl = absl::Seconds(2);
+constexpr absl::Duration kTtlWithoutLease = absl::Seconds(10);
 constexpr size_t kMaxReportedKeyBytes = 200;
 
 }  // namespace
@@ -24,6 +29,7 @@ constexpr size_t kMaxReportedKeyBytes = 200;
 Discovery RegistryState::Update(
     const std::vector<Key>& keys, uint64_t term, MonotonicTime now,
     absl::FunctionRef<void(const Key&, const absl::Status&)> on_invalid) {
+  if (has_owners()) outage_time_.reset();
   if (outage_time_ && term == term_) PresumeExpiriesAfterStall(now);
   const bool had_outage = std::exchange(outage_time_, std::nullopt).has_value();
   term_ = term;
@@ -37,9 +43,11 @@ Discovery RegistryState::Update(
                          : records_.insert(records_.end(), previous.extract(found))->second;
     record.mod_revision = key.mod_revision;
     record.lease = key.lease;
+    record.create_revision = key.create_revision;
     if (record.value == key.value) continue;
     record.value = std::string(key.value);
-    record.registration = ParseRegistration(key.value, record.registration.backends, uses_tls_);
+    record.registration = ParseRegistration(
+        key.value, has_owners() ? DiscoveredBackends() : record.registration.backends, uses_tls_);
     if (!record.registration.error.ok()) on_invalid(key, record.registration.error);
   }
 
@@ -65,7 +73,9 @@ void RegistryState::OnDeleted(const Record& record, MonotonicTime now) {
   if (!lease.expiry || now < *lease.expiry || now > *lease.expiry + kMaxExpiryDelay) return;
 
   for (const auto& [address, attributes] : record.registration.backends) {
-    (expired_[address] = attributes).has_expired = true;
+    BackendAttributes& kept = expired_[address] = attributes;
+    kept.has_expired = true;
+    kept.create_revision = record.create_revision;
     if (!lease.first_expiry) lease.presumed_expired.push_back(address);
   }
 }
@@ -114,11 +124,41 @@ Discovery RegistryState::ListBackends() {
       int64_t& revision = revisions[address];
       if (record.mod_revision < revision) continue;
       revision = record.mod_revision;
-      discovery.backends[address] = attributes;
+      (discovery.backends[address] = attributes).create_revision = record.create_revision;
     }
   }
   discovery.backends.insert(expired_.begin(), expired_.end());
+  if (has_owners()) discovery.ownership = FindOwnership();
   return discovery;
+}
+
+// As in etcd's Election service, the oldest key wins.
+const std::pair<const std::string, RegistryState::Record>* RegistryState::FindWinner() const {
+  if (records_.empty()) return nullptr;
+  return &*std::ranges::min_element(records_, {},
+                                    [](const auto& entry) { return entry.second.create_revision; });
+}
+
+// If the winner's value is invalid, no other candidate may take its place.
+Ownership RegistryState::FindOwnership() const {
+  Ownership ownership{.is_elected = mode_ == RegistryMode::kElection};
+  const auto* const winner = ownership.is_elected ? FindWinner() : nullptr;
+  if (winner == nullptr || winner->second.registration.backends.empty()) return ownership;
+
+  ownership.owners = {winner->second.registration.backends.begin()->first};
+  ownership.election_key = winner->first;
+  ownership.election_revision = winner->second.create_revision;
+  return ownership;
+}
+
+absl::Duration RegistryState::OwnershipTime() const {
+  const auto ttl_of = [this](const auto& entry) {
+    const int64_t lease = entry.second.lease;
+    return lease == 0 ? kTtlWithoutLease : leases_.at(lease).granted_ttl.value_or(kUnknownTtl);
+  };
+  if (records_.empty()) return kTtlWithoutLease;
+  if (mode_ == RegistryMode::kElection) return ttl_of(*FindWinner());
+  return std::ranges::min(records_ | std::views::transform(ttl_of));
 }
 
 std::optional<std::pair<MonotonicTime, int64_t>> RegistryState::NextLeaseQuery() const {
@@ -133,7 +173,7 @@ bool RegistryState::OnLeaseQueried(int64_t id, std::optional<Ttl> ttl, Monotonic
   const std::vector<std::string> presumed_expired = std::exchange(lease.presumed_expired, {});
   if (!ttl) return false;
   lease.granted_ttl = ttl->granted;
-  if (!lease.is_in_doubt) return false;
+  if (!lease.is_in_doubt) return has_owners();
 
   // If the lease has outlived its key, the key was deleted on purpose.
   for (const std::string& address : presumed_expired) expired_.erase(address);

@@ -12,6 +12,9 @@
 // Only a new leader extends the leases. If the same leader returns from a stall, the leases that
 // the stall has outlasted expire at once, before they can be queried.
 //
+// None of this applies to a pool with owners (see Ownership in view/view.h). All balancers must
+// agree on those, so they depend on the current keys alone.
+//
 // Deterministic and not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_REGISTRY_STATE_H_
 #define SYNOD_BALANCER_CONTROL_CORE_REGISTRY_STATE_H_
@@ -29,6 +32,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/control/core/registration.h"
+#include "balancer/control/core/settings.h"
 #include "common/base/monotonic_time.h"
 
 namespace synod::balancer {
@@ -40,6 +44,8 @@ struct Discovery {
   DiscoveredBackends backends = {};
   size_t invalid_count = 0;          // The keys whose values have an error.
   std::string invalid_example = {};  // One of those keys, and its error.
+  // Set for a pool with owners. Lists only the winner of an election, and has no expiry yet.
+  std::optional<Ownership> ownership = {};
 };
 
 class RegistryState {
@@ -49,6 +55,7 @@ class RegistryState {
     absl::string_view value;
     int64_t mod_revision = 0;
     int64_t lease = 0;  // 0 if there is none.
+    int64_t create_revision = 0;
   };
 
   // A response to a lease query.
@@ -58,12 +65,17 @@ class RegistryState {
   };
 
   // For `uses_tls`, see ParseRegistration().
-  explicit RegistryState(bool uses_tls) : uses_tls_(uses_tls) {}
+  explicit RegistryState(bool uses_tls, RegistryMode mode = RegistryMode::kPool)
+      : uses_tls_(uses_tls), mode_(mode) {}
 
   // Takes all current keys, and the term of the store's leader. Calls `on_invalid` once for each
   // new value that has an error.
   Discovery Update(const std::vector<Key>& keys, uint64_t term, MonotonicTime now,
                    absl::FunctionRef<void(const Key&, const absl::Status&)> on_invalid);
+
+  bool has_owners() const { return mode_ != RegistryMode::kPool; }
+  // Returns how long the owners of the last Update() can be relied on: the shortest TTL of a lease.
+  absl::Duration OwnershipTime() const;
 
   // Records that the store may have been unavailable at `time`, which follows the last Update().
   void OnOutage(MonotonicTime time) { outage_time_ = outage_time_.value_or(time); }
@@ -81,6 +93,7 @@ class RegistryState {
     Registration registration;
     int64_t mod_revision = 0;
     int64_t lease = 0;
+    int64_t create_revision = 0;
   };
   struct Lease {
     std::optional<absl::Duration> granted_ttl = {};
@@ -96,8 +109,11 @@ class RegistryState {
   void OnDeleted(const Record& record, MonotonicTime now);
   void SyncLeases(bool had_outage, MonotonicTime now);
   Discovery ListBackends();
+  Ownership FindOwnership() const;
+  const std::pair<const std::string, Record>* FindWinner() const;  // Null if there is no key.
 
   const bool uses_tls_;
+  const RegistryMode mode_;
   std::map<std::string, Record, std::less<>> records_;
   uint64_t term_ = 0;
   MonotonicTime update_time_;

@@ -20,6 +20,7 @@ namespace {
 
 constexpr absl::string_view kDnsScheme = "dns:///";
 constexpr absl::string_view kRegistryScheme = "etcd://";
+constexpr absl::string_view kElectionScheme = "etcd-election://";
 
 absl::StatusOr<HostPort> ParseBackendAddress(absl::string_view text) {
   auto address = ParseHostPort(text);
@@ -32,7 +33,9 @@ absl::StatusOr<HostPort> ParseBackendAddress(absl::string_view text) {
 }  // namespace
 
 std::string Seeds::Source() const {
-  if (registry) return absl::StrCat(kRegistryScheme, registry->pool, "/", registry->prefix);
+  if (registry)
+    return absl::StrCat(registry->is_election ? kElectionScheme : kRegistryScheme, registry->pool,
+                        "/", registry->prefix);
   return dns_target ? absl::StrCat(kDnsScheme, dns_target->ToString()) : "";
 }
 
@@ -43,11 +46,15 @@ absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
     ASSIGN_OR_RETURN(seeds.dns_target, ParseBackendAddress(absl::StripPrefix(text, kDnsScheme)));
     return seeds;
   }
-  if (absl::ConsumePrefix(&text, kRegistryScheme)) {
+  const bool is_election = absl::ConsumePrefix(&text, kElectionScheme);
+  if (is_election || absl::ConsumePrefix(&text, kRegistryScheme)) {
     const std::pair<std::string, std::string> parts = absl::StrSplit(text, absl::MaxSplits('/', 1));
     if (parts.second.empty())
-      return absl::InvalidArgumentError("the key prefix is missing; expected etcd://[POOL]/PREFIX");
-    seeds.registry = {parts.first, absl::StrCat(absl::StripSuffix(parts.second, "/"), "/")};
+      return absl::InvalidArgumentError(
+          is_election ? "the election's name is missing; expected etcd-election://[POOL]/NAME"
+                      : "the key prefix is missing; expected etcd://[POOL]/PREFIX");
+    seeds.registry = {parts.first, absl::StrCat(absl::StripSuffix(parts.second, "/"), "/"),
+                      is_election};
     return seeds;
   }
   std::vector<std::string> items = SplitList(text);

@@ -42,9 +42,13 @@ struct Settings {
 
 // The keys under which backends register. See control/registry_watcher.h.
 struct RegistryTarget {
-  std::string pool;    // The pool that stores the keys. Empty for the only Synod cluster.
-  std::string prefix;  // Ends with a slash.
+  std::string pool;          // The pool that stores the keys. Empty for the only Synod cluster.
+  std::string prefix;        // Ends with a slash.
+  bool is_election = false;  // The keys are the candidates of an election.
 };
+
+// How the registrations of a pool become its backends. See core/registry_state.h.
+enum class RegistryMode : uint8_t { kPool, kExclusive, kElection };
 
 // Starting points for discovery: fixed addresses, a periodically resolved DNS name, or a registry.
 struct Seeds {
@@ -56,7 +60,8 @@ struct Seeds {
   std::optional<RegistryTarget> registry;
 };
 
-// Parses "host:port,host:port", "dns:///name:port" or "etcd://[POOL]/PREFIX".
+// Parses "host:port,host:port", "dns:///name:port", "etcd://[POOL]/PREFIX" or
+// "etcd-election://[POOL]/NAME".
 absl::StatusOr<Seeds> ParseSeeds(absl::string_view text);
 
 // The inverse of ParseWeights() in common/base/parse.h.

@@ -35,7 +35,10 @@ class ViewBuilder {
     }
     if (!std::ranges::is_sorted(view.backends, {}, &Backend::address))
       std::ranges::sort(view.backends, {}, &Backend::address);
+    SetClosedBackends(view);
+    if (inputs_.desired.ownership) SetOwnership(view);
     if (inputs_.generic) return view;
+    SetStoreState(view);
     SetLeader(view);
     SetAlarms(view);
     SetVoucher(view);
@@ -106,9 +109,10 @@ class ViewBuilder {
     backend.stats = stats == inputs_.stats.end() ? std::make_shared<BackendStats>() : stats->second;
     backend.weight = WeightOf(backend);
     backend.zone = ZoneOf(backend);
+    if (inputs_.generic && inputs_.desired.registrations.contains(address))
+      backend.discovery_revision = RegistrationOf(backend).create_revision;
     backend.is_drained = RegistrationOf(backend).is_draining ||
-                         inputs_.desired.drained.contains(backend.name) ||
-                         inputs_.desired.drained.contains(address);
+                         FindDrain(inputs_.desired.drained, backend) != nullptr;
     const ObservedBackend& observed = ObservedStateOf(address);
     if (observed.view) {
       backend.cluster_uuid = observed.view->cluster_uuid.ToString();
@@ -176,6 +180,8 @@ class ViewBuilder {
       return {kDraining, RegistrationOf(backend).is_draining ? "drained by its registration"
                                                              : "drained by the administrator"};
     }
+    if (inputs_.desired.has_expired)
+      return {kUnhealthy, "the store has not been read within the TTL of the registrations"};
     if (!observed.connected) {
       return {kConnecting, observed.error.empty() ? "not connected yet" : observed.error};
     }
@@ -184,7 +190,8 @@ class ViewBuilder {
               "is not a Synod node (no synod.cluster.v1); use --generic for other services"};
     }
     if (inputs_.silent.contains(backend.address)) return {kUnhealthy, "not responding"};
-    if (observed.health == Health::kNotServing) return {kUnhealthy, "reports NOT_SERVING"};
+    if (observed.health == Health::kNotServing && !IsStandby(backend))
+      return {kUnhealthy, "reports NOT_SERVING"};
     if (observed.health == Health::kServiceUnknown)
       return {kUnhealthy, "does not know the service in --health-check-service"};
     if (!inputs_.generic && !observed.view) return {kConnecting, "has not reported its view yet"};
@@ -197,6 +204,51 @@ class ViewBuilder {
       return {kEjected, "temporarily ejected because its calls keep failing"};
     }
     return {kReady, ""};
+  }
+
+  bool IsStandby(const Backend& backend) const {
+    const std::optional<Ownership>& ownership = inputs_.desired.ownership;
+    return ownership && ownership->is_elected &&
+           !std::ranges::contains(ownership->owners, backend.address);
+  }
+
+  // A backend that has left the pool may still have calls, so its name need not be in the view.
+  void SetClosedBackends(View& view) const {
+    for (const auto& [name, drain] : inputs_.desired.drained) {
+      const Backend* const successor = view.Find(name);
+      if (drain.ends_calls && (successor == nullptr || successor->is_drained))
+        view.closed_backends.insert(name);
+    }
+  }
+
+  // Only the registry and the shared drains may decide, because all balancers have those in common.
+  void SetOwnership(View& view) const {
+    const DesiredState& desired = inputs_.desired;
+    Ownership& ownership = view.ownership.emplace(*desired.ownership);
+    if (desired.has_expired || desired.awaits_drains) {
+      ownership = {.is_elected = ownership.is_elected};
+      return;
+    }
+    if (ownership.is_elected) return;
+
+    const bool has_weight = std::ranges::any_of(
+        view.backends, [](const Backend& b) { return !b.is_drained && b.weight != 0u; });
+    for (const Backend& backend : view.backends) {
+      if (!backend.is_drained && (backend.weight != 0u || !has_weight))
+        ownership.owners.push_back(backend.address);
+    }
+  }
+
+  // A node that is down still counts, so that an outage does not turn authentication off.
+  void SetStoreState(View& view) const {
+    uint64_t newest_slot = 0;
+    for (const auto& [address, observed] : inputs_.observed) {
+      if (!observed.view || !inputs_.cluster.IsFromCluster(*observed.view)) continue;
+      view.settings_version = std::max(view.settings_version, observed.view->settings_version);
+      if (observed.view->applied_slot < newest_slot) continue;
+      newest_slot = observed.view->applied_slot;
+      view.auth_enabled = observed.view->auth_enabled;
+    }
   }
 
   // A node whose log has diverged may never apply its own alarm, so its leader's view counts too.
@@ -301,6 +353,14 @@ auto RoutingFields(const Backend& b) {
 
 }  // namespace
 
+const Drain* FindDrain(const Drains& drains, const Backend& backend) {
+  auto found = drains.find(backend.name);
+  if (found == drains.end()) found = drains.find(backend.address);
+  if (found == drains.end()) return nullptr;
+  const int64_t revision = found->second.registration_revision;
+  return revision == 0 || revision == backend.discovery_revision ? &found->second : nullptr;
+}
+
 View BuildView(const ViewInputs& inputs) {
   return ViewBuilder(inputs).Build();
 }
@@ -311,7 +371,7 @@ bool HasSameRouting(const View& a, const View& b) {
                     v.cluster_uuid, v.policy, v.hash_metadata_key, v.write_routing, v.zone,
                     v.slow_start, v.generic, v.long_lived_methods, v.voucher, v.is_starting,
                     v.shard_map, v.shards, v.shard_map_error, v.lacks_credentials, v.alarms,
-                    v.members_without_address);
+                    v.members_without_address, v.ownership, v.closed_backends);
   };
   return fields(a) == fields(b) &&
          std::equal(a.backends.begin(), a.backends.end(), b.backends.begin(), b.backends.end(),

@@ -12,6 +12,7 @@
 #include "absl/time/time.h"
 #include "balancer/control/core/cluster_map.h"
 #include "balancer/control/core/observed.h"
+#include "balancer/control/core/overrides.h"
 #include "balancer/control/core/registration.h"
 #include "balancer/control/core/settings.h"
 #include "balancer/view/view.h"
@@ -28,10 +29,17 @@ inline constexpr absl::Duration kQuorumContactTimeout = absl::Seconds(3);
 struct DesiredState {
   std::string pool = kDefaultPool;
   Settings settings;
-  std::vector<std::string> seeds;         // Sorted host:port addresses from --backends.
-  std::set<std::string> drained;          // Backend names or addresses.
+  std::vector<std::string> seeds;  // Sorted host:port addresses from --backends.
+  Drains drained;
   DiscoveredBackends registrations = {};  // The seeds, if they have been discovered.
+  // The view's ownership, except that BuildView() lists the owners of an exclusive pool.
+  std::optional<Ownership> ownership = {};
+  bool has_expired = false;    // The ownership has expired.
+  bool awaits_drains = false;  // The shared drains, on which the owners depend, are not known yet.
 };
+
+// Returns the drain that applies to the backend, or null if there is none.
+const Drain* FindDrain(const Drains& drains, const Backend& backend);
 
 struct ViewInputs {
   bool generic = false;  // True if the backends are arbitrary gRPC servers, not Synod nodes.

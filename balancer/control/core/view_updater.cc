@@ -93,6 +93,8 @@ void ViewUpdater::RecordDepartures(MonotonicTime now) {
                                           .state = BackendState::kDraining,
                                           .reason = "has left the pool, but still has open calls",
                                           .role = BackendRole::kNonMember,
+                                          .is_drained = true,
+                                          .discovery_revision = backend.discovery_revision,
                                           .weight = std::nullopt,
                                           .zone = backend.zone,
                                           .quorum_contact_age = absl::ZeroDuration(),

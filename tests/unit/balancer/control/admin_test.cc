@@ -26,6 +26,19 @@ using ::synod::testing::Await;
 using ::synod::testing::HttpGet;
 using ::testing::HasSubstr;
 
+// A balancer without a store, all of whose changes are local.
+class UnsharedTarget final : public SettingsTarget {
+ public:
+  std::shared_ptr<const Control> store() const override { return nullptr; }
+  bool uses_stored_routes() const override { return false; }
+  void ApplyOverrides(const cluster::v1::SharedSettings&) override {}
+  absl::Status ApplyRoutes(const std::string&) override { return absl::OkStatus(); }
+  absl::Status CheckRoutes(const std::string&) override { return absl::OkStatus(); }
+  void AwaitWorkers() const override {}
+  void SetRoutesStatus(const absl::Status&) override {}
+  void Describe(cluster::v1::BalancerReport&) const override {}
+};
+
 class AdminTest : public ::testing::Test {
  protected:
   AdminTest() : nodes_(StartFakeCluster(3)) {
@@ -66,7 +79,7 @@ class AdminTest : public ::testing::Test {
                              .timeline = &control_->timeline(),
                              .control = control_.get()};
     const PoolSources pools = [source] { return std::vector{source}; };
-    return {AdminActions(pools, &log_), pools, &log_, &clock_};
+    return {AdminActions(pools, &follower_, &log_, &clock_), pools, &log_, &clock_};
   }
 
   synod::testing::HttpGetResult Get(const std::string& path) {
@@ -81,6 +94,8 @@ class AdminTest : public ::testing::Test {
                 audit_record_ = std::string(line);
                 audited_.Notify();
               }};
+  UnsharedTarget target_;
+  SettingsFollower follower_{"test", &target_, &log_, &clock_};
   TrafficHistory traffic_{MonotonicTime()};
   std::vector<std::unique_ptr<FakeNode>> nodes_;
   std::atomic<bool> draining_{false};

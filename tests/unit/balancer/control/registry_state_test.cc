@@ -171,5 +171,23 @@ TEST(BackendSelectionTest, BackendsBeyondLimitNeverDisplaceThoseInUse) {
   EXPECT_EQ(selection.excess_count, 1);
 }
 
+Ownership OwnershipOf(RegistryState& state, const std::vector<RegistryState::Key>& keys) {
+  return state.Update(keys, /*term=*/1, MonotonicTime(), [](const auto&, const auto&) {})
+      .ownership.value();
+}
+
+TEST(ElectionStateTest, OldestKeyWinsEvenIfItsValueIsInvalid) {
+  RegistryState state(/*uses_tls=*/false, RegistryMode::kElection);
+  const RegistryState::Key standby{"e/a", "a:1", /*mod_revision=*/5, 0, /*create_revision=*/5};
+  const Ownership elected = OwnershipOf(state, {standby, {"e/b", "b:1", 9, 0, 4}});
+  EXPECT_THAT(elected.owners, ElementsAre("b:1"));
+  EXPECT_EQ(elected.election_key, "e/b");
+  EXPECT_EQ(elected.election_revision, 4);
+
+  EXPECT_THAT(OwnershipOf(state, {standby, {"e/b", "{", 10, 0, 4}}).owners, IsEmpty());
+  EXPECT_THAT(OwnershipOf(state, {standby}).owners, ElementsAre("a:1"));
+  EXPECT_THAT(OwnershipOf(state, {}).owners, IsEmpty());
+}
+
 }  // namespace
 }  // namespace synod::balancer

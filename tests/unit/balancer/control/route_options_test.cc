@@ -302,5 +302,79 @@ TEST_F(RouteOptionsTest, NamesKeyOfMalformedRoute) {
     EXPECT_THAT(std::string(Parse("[{" + keys + "}]").status().message()), HasSubstr(error));
 }
 
+bool Admits(const RouteTable& routes, absl::string_view path, std::vector<std::string> names) {
+  return routes.CheckAccess(path, names).ok();
+}
+
+TEST_F(RouteOptionsTest, CallMustPassEveryAllowListUnlessItIsExempt) {
+  const RouteTable routes = Parse(R"([
+      {"allow": ["a", "b", "spiffe://shop/*"]},
+      {"name": [{"service": "S"}], "allow": ["a", "c", "spiffe://*"]},
+      {"name": [{"service": "S", "method": "Shut"}], "allow": []},
+      {"name": [{"service": "S", "method": "Open"}], "allow": {"inherit": false}},
+      {"name": [{"service": "S", "method": "Own"}],
+       "allow": {"callers": ["d"], "inherit": false}}])")
+                                .value();
+  EXPECT_TRUE(Admits(routes, "/S/Get", {"a"}));
+  EXPECT_TRUE(Admits(routes, "/S/Get", {"x", "spiffe://shop/cart"}));
+  EXPECT_TRUE(Admits(routes, "/T/Get", {"b"}));
+  for (const char* name : {"b", "c", "A", "ab", "spiffe://shop", "spiffe://other/cart"})
+    EXPECT_FALSE(Admits(routes, "/S/Get", {name})) << name;
+  EXPECT_FALSE(Admits(routes, "/S/Get", {}));
+  EXPECT_FALSE(Admits(routes, "/S/Shut", {"a"}));
+  EXPECT_TRUE(Admits(routes, "/S/Open", {}));
+  EXPECT_TRUE(Admits(routes, "/S/Own", {"d"}));
+  EXPECT_FALSE(Admits(routes, "/S/Own", {"a"}));
+  EXPECT_FALSE(Admits(routes, "/S/OPEN", {}));
+}
+
+TEST_F(RouteOptionsTest, NoSpellingOfPathEvadesAllowList) {
+  const RouteTable routes = Parse(R"([{"allow": [], "name": [
+      {"service": "S", "method": "Get"}, {"service": "etcdserverpb.KV", "method": "Put"}]}])")
+                                .value();
+  for (const char* path : {"/S/Get", "/s/get", "S/Get", "//S/Get", "/S/Get/", "/S/Get?a", "/S/%47et",
+                           "/T/../S/Get", "/S/./Get", "/S/Get;a", "", "/v3/kv/put", "//v3/kv/put"})
+    EXPECT_FALSE(Admits(routes, path, {"a"})) << path;
+  EXPECT_TRUE(Admits(routes, "/S/Other", {}));
+  EXPECT_TRUE(Admits(routes, "/v3/kv/range", {}));
+}
+
+TEST_F(RouteOptionsTest, RejectsAllowListThatWouldNotRestrict) {
+  for (const char* keys :
+       {R"("allow": null)", R"("allow": {})", R"("allow": {"callers": null, "inherit": false})",
+        R"("allow": ["a*b"])", R"("allow": [""])", R"("allow": [["a"]])",
+        R"("allow": ["a"], "headers": {"b": "c"})"}) {
+    EXPECT_THAT(Parse(absl::StrCat("[{", keys, "}]")).status().message(), HasSubstr("allow"))
+        << keys;
+  }
+}
+
+TEST(OwnedPoolOptionsTest, RejectsWhatCouldGiveCallAnotherReplica) {
+  const auto error_of = [](const std::string& pool, const std::string& route) {
+    PoolFlagValues cluster;
+    cluster.backends = "s:1";
+    const auto pools = ParsePools(
+        cluster, absl::Substitute(R"({"plain": {"backends": "a:1"}, "p": {$0}})", pool), {});
+    std::vector<std::string> warnings;
+    const absl::Status status =
+        pools.ok() ? ParseRoutes("[{" + route + "}]", *pools, warnings).status() : pools.status();
+    return std::string(status.message());
+  };
+  const std::string hashing = R"("exclusive": true, "policy": "ring_hash", )";
+  const std::string registry = R"("backends": "etcd:///p")";
+  const std::string election = R"("backends": "etcd-election:///p")";
+  const std::string plain_route = R"("pool": "p")";
+
+  EXPECT_THAT(error_of(hashing + R"("backends": "a:1")", plain_route), HasSubstr("registry"));
+  EXPECT_THAT(error_of(R"("exclusive": true, )" + registry, plain_route), HasSubstr("ring_hash"));
+  for (const std::string& pool : {hashing + registry, election}) {
+    EXPECT_EQ(error_of(pool, plain_route), "");
+    EXPECT_THAT(error_of(pool + R"(, "weights": "a:1=2")", plain_route), HasSubstr("weights"));
+    EXPECT_THAT(error_of(pool, plain_route + R"(, "hedgingPolicy": {"maxAttempts": 2})"),
+                HasSubstr("only one replica"));
+    EXPECT_THAT(error_of(pool, R"("split": {"p": 1, "plain": 1})"), HasSubstr("split"));
+  }
+}
+
 }  // namespace
 }  // namespace synod::balancer

@@ -492,5 +492,22 @@ TEST(MinActiveBackendsTest, IsQuorumInClusterModeAndHalfInGenericMode) {
   EXPECT_EQ(MinActiveBackends(view), 2);
 }
 
+TEST_F(RouterTest, OwnerHasNoSubstitute) {
+  view_.generic = true;
+  view_.ownership = {
+      .is_elected = true, .owners = {view_.backends[1].address}, .expiry = AtSecond(2)};
+  const Attempt attempt{.path = "/S/M"};
+  EXPECT_THAT(PickedBackends(attempt), UnorderedElementsAre("b"));
+
+  SetStates(kReady, kConnecting, kReady);
+  EXPECT_THAT(PickedBackends(attempt), UnorderedElementsAre());
+
+  // The worker must not wait for the control plane to notice the expiry.
+  SetStates(kReady, kReady, kReady);
+  view_.ownership->expiry = AtSecond(1);
+  EXPECT_THAT(PickedBackends(attempt), UnorderedElementsAre());
+  EXPECT_THAT(Pick(attempt).error, HasSubstr("has not read the store"));
+}
+
 }  // namespace
 }  // namespace synod::balancer

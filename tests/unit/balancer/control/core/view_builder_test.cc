@@ -86,7 +86,7 @@ TEST_F(ViewBuilderTest, OnlyConnectingBackendsAreMarkedUnreachable) {
   EXPECT_FALSE(Build().backends[0].is_unreachable) << "the backend has reconnected";
   observed(1).connected = false;
   EXPECT_TRUE(Build().backends[0].is_unreachable);
-  inputs_.desired.drained = {"n1"};
+  inputs_.desired.drained = {{"n1", {}}};
   EXPECT_EQ(Build().backends[0].StateName(), "down") << "draining must not hide a failure";
 }
 
@@ -116,10 +116,10 @@ TEST_F(ViewBuilderTest, DerivesBackendStateAndReason) {
       {"during an election",
        [](auto&, auto& node) { node.view->quorum_contact_age = absl::Seconds(2); }, kReady, "",
        false},
-      {"drained by name", [](auto& inputs, auto&) { inputs.desired.drained = {"n1"}; }, kDraining,
-       "administrator", false},
+      {"drained by name", [](auto& inputs, auto&) { inputs.desired.drained = {{"n1", {}}}; },
+       kDraining, "administrator", false},
       {"drained by address",
-       [](auto& inputs, auto&) { inputs.desired.drained = {AddressOfNode(1)}; }, kDraining,
+       [](auto& inputs, auto&) { inputs.desired.drained = {{AddressOfNode(1), {}}}; }, kDraining,
        "administrator", false},
       {"ejected", [](auto& inputs, auto&) { inputs.ejected = {AddressOfNode(1)}; }, kEjected,
        "keep failing", false},
@@ -186,7 +186,7 @@ TEST_F(ViewBuilderTest, ReportsNonVotingRole) {
 TEST_F(ViewBuilderTest, ExcludesNodeOfAnotherClusterAndExplainsWhy) {
   observed(3).view->cluster_uuid = kOtherUuid;
   observed(3).view->members = {MakeMember(3)};
-  inputs_.desired.drained = {AddressOfNode(3)};
+  inputs_.desired.drained = {{AddressOfNode(3), {}}};
   const View view = Build();
   const Backend& foreign_backend = FindBackend(view, AddressOfNode(3));
   EXPECT_EQ(foreign_backend.state, kUnhealthy);

@@ -105,7 +105,7 @@ TEST_F(ViewUpdaterTest, ResetsFailureCountOnReconnect) {
 
 TEST_F(ViewUpdaterTest, DrainTakesEffectImmediately) {
   Update();
-  desired_.drained.insert("n2");
+  desired_.drained.try_emplace("n2");
   EXPECT_EQ(BackendOf(*Update(), 2).state, BackendState::kDraining);
 }
 
@@ -154,7 +154,7 @@ TEST_F(ViewUpdaterTest, ReadReplicaIsReadyOnlyAfterQuickRound) {
 
 TEST_F(ViewUpdaterTest, SlowStartAppliesToBackendThatJoinsWarmPool) {
   EXPECT_FALSE(BackendOf(*Update(), 1).slow_start_time);
-  desired_.drained = {"n1"};
+  desired_.drained = {{"n1", {}}};
   UpdateFor(desired_.settings.slow_start);
   desired_.drained = {};
   EXPECT_TRUE(BackendOf(*Update(), 1).slow_start_time);
