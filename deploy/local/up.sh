@@ -132,14 +132,18 @@ start_balancer() {
     "--config-file=$balancer_config" --console-controls --console-data "${balancer_tls[@]}"
 }
 
-# Applies the requested policy to a balancer that is already running. A reload applies only the keys
-# that have changed since the previous one, so it cannot replace a policy that was set with synodctl
-# or in the console. It is still needed, so that the next edit of the file counts as a change.
-switch_policy() {
+# Makes a balancer that is already running read the requested policy from its file.
+reload_balancer() {
   local pid
   [ -n "$policy" ] && pid=$(running_pid balancer) || return 0
   kill -HUP "$pid"
-  client "$balancer_address" "--admin=$admin_grpc" lb policy "$policy" > /dev/null ||
+}
+
+# A policy that was set with synodctl or in the console stays unless the file has changed.
+enforce_policy() {
+  local lb=(client "$balancer_address" "--admin=$admin_grpc" lb)
+  [ -z "$policy" ] || [[ $("${lb[@]}" status --pool=default) =~ $'\n'"policy ${policy//-/_}," ]] ||
+    "${lb[@]}" policy "$policy" > /dev/null ||
     fail "the running balancer did not switch to the policy $policy; see $state/balancer.log"
 }
 
@@ -315,7 +319,7 @@ client_tls=()
 [ ! -d "$tls" ] || use_tls
 
 write_balancer_config
-switch_policy
+reload_balancer
 echo "$nodes" > "$state/nodes"
 echo "$shards" > "$state/shards"
 echo "$port" > "$state/port"
@@ -327,6 +331,7 @@ start_balancer
 for name in "${names[@]}"; do await "$name" "$(address_of client "$name")"; done
 await balancer "$balancer_address"
 trap - EXIT # If the cluster rejects the write, it must keep running so that it can be repaired.
+enforce_policy
 add_shards
 if [ -n "$needs_login" ]; then
   echo "authentication is enabled, so no key was written; to log in, export SYNODCTL_USER=NAME:PASSWORD"

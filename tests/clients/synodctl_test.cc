@@ -137,6 +137,11 @@ class SynodctlJsonTest : public ::testing::Test {
     Check("lb weights", "n1=2");
     Check("lb drain", "n1");
     Check("lb undrain", "n1");
+    Check("lb reset");
+    Check("lb forget", Check("lb status")["balancers"]["balancers"][0]["name"]);
+    Check("lb apply", "/dev/stdin", "pools: {}");
+    Check("lb rollback", "1");
+    EXPECT_EQ(Check("lb history")["history"].size(), 2);
   }
 
   void CheckShardCommands() {

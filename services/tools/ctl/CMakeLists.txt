@@ -19,6 +19,9 @@ synod_library(ctl
     backup/keygen_command.cc
     backup/migrate_command.cc
     backup/restore_command.cc
+    balancer/admin_client.cc
+    balancer/balancer_commands.cc
+    balancer/route_commands.cc
     cli/archive_flags.cc
     cli/environment.cc cli/flag_types.cc
     cli/help.cc
@@ -40,7 +43,6 @@ synod_library(ctl
     commands/auth_commands.cc
     commands/backup_directory.cc
     commands/backup_source.cc
-    commands/balancer_commands.cc
     commands/child_program.cc
     commands/cluster_commands.cc
     commands/cluster_version.cc

@@ -148,11 +148,17 @@ ROWS = [
     Row(BOTH, "+++--", "role get root"),
     Row(BOTH, "+++--", "role list"),
 
-    # These name only the balancer, whose admin port has no users.
+    # These name only the balancer and the root.
     Row(SYNODCTL, "+++++", "lb status"),
-    Row(SYNODCTL, "+++++", "lb policy performance"),
-    Row(SYNODCTL, "+++++", "lb weights n1=1"),
-    Row(SYNODCTL, "+++++", "lb undrain n1"),
+    Row(SYNODCTL, "+++--", "lb policy performance"),
+    Row(SYNODCTL, "++++-", "lb policy performance --local"),
+    Row(SYNODCTL, "+++--", "lb weights n1=1"),
+    Row(SYNODCTL, "+++--", "lb undrain n1"),
+    Row(SYNODCTL, "+++--", "lb reset"),
+    Row(SYNODCTL, "+++--", "lb history"),
+    Row(SYNODCTL, "-----", "lb apply /dev/null"),
+    Row(SYNODCTL, "-----", "lb rollback"),
+    Row(SYNODCTL, "-----", "lb forget unknown"),
     Row(SYNODCTL, "-----", "lb drain unknown"),
     Row(SYNODCTL, "-----", "lb adopt 3f2b8c1e-7a54-4d09-b6e3-91c0d5a8f742"),
 ]

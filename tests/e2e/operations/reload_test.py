@@ -171,7 +171,8 @@ class BalancerReloadTest(ReloadTestCase):
     def test_names_every_changed_key_outside_of_pools_and_routes_and_applies_nothing(self) -> None:
         balancer = self.start(self.cluster.balancer, {"policy": "random"})
         values = other_values("synod-balancer")
-        for key in ["pools", "routes", *allowed_keys("synod-balancer", {"pools": {"a": {"?": 1}}})]:
+        pool_keys = allowed_keys("synod-balancer", {"pools": {"a": {"?": 1}}})
+        for key in ["pools", "routes", "tls-profiles", *pool_keys]:
             del values[key]  # See PoolReloadTest.
         self.assertIn("client-cert-auth", values)
         for key, value in values.items():
@@ -277,6 +278,11 @@ class PoolReloadTest(ReloadTestCase):
             wait_for("the new backend", lambda: self.backends(pool, "state") == ["ready"] * 2)
             return any("slow start" in text for text in self.backends(pool, "share_reason"))
 
+        def refuses_policy(pool: str) -> bool:
+            return "the registry alone decides" in run(
+                PROGRAMS / "synodctl", "lb", "policy", "random", f"--pool={pool}",
+                f"--admin={self.balancer.server.admin_grpc_address}")
+
         def has_call_limit(pool: str) -> bool:
             self.curl(pool)
             metrics = self.balancer.server.get("/metrics")
@@ -294,6 +300,8 @@ class PoolReloadTest(ReloadTestCase):
             PoolCase(two | {"policy": "ring_hash"}, {"hash-metadata-key": "x-user"},
                      uses_one_backend),
             PoolCase(one | {"slow-start": "0s"}, {"slow-start": "3s"}, starts_slowly),
+            PoolCase({"backends": "etcd://backends/none", "policy": "ring_hash"},
+                     {"exclusive": True}, refuses_policy),
             PoolCase(one, {"max-calls-per-backend": 4321}, has_call_limit),
         ]
 
@@ -363,9 +371,12 @@ class PoolReloadTest(ReloadTestCase):
             run(PROGRAMS / "synodctl", f"--endpoints={url}", f"--cacert={tls['trusted-ca-file']}",
                 f"--cert={tls['cert-file']}", f"--key={tls['key-file']}", *command.split())
         secure = {"backends": node.client_address} | self.issue("ca", "balancer", "backend-")
+        self.profiles = {"tls-profiles": {"shop": self.issue("ca", "profile", "backend-")}}
         foreign = self.issue("other-ca", "balancer", "backend-")
         foreign_ca = {"backend-trusted-ca-file": foreign.pop("backend-trusted-ca-file")}
         return [
+            PoolCase({"backends": node.client_address}, {"tls-profile": "shop"},
+                     self.has_state("ready")),
             PoolCase(secure, foreign_ca, self.has_state("down")),
             PoolCase(secure, foreign, self.has_state("down")),
             PoolCase(secure, {"backend-tls-server-name": "other.test"}, self.has_state("down")),
@@ -388,7 +399,8 @@ class PoolReloadTest(ReloadTestCase):
                        for name in cases if name != "backend-user"]})
 
         self.pools = {name: case.pool | case.changes for name, case in cases.items()}
-        self.assertIn(ACCEPTED, self.balancer.reload({"pools": self.pools}))
+        self.assertIn(ACCEPTED, self.balancer.reload({"pools": self.pools} | self.profiles))
+        self.balancer.config |= self.profiles
         for name, case in cases.items():
             with self.subTest(name):
                 wait_for("the effect", functools.partial(case.has_effect, name))
@@ -399,6 +411,7 @@ class PoolReloadTest(ReloadTestCase):
         self.assertEqual(self.balancer.state("policy")["policy"], "random")
 
         # At the top level, the same keys configure the default pool.
+        del cases["exclusive"]  # It needs a second pool for its registry.
         for case in cases.values():
             self.assertIn(ACCEPTED, self.balancer.reload(
                 case.pool | case.changes | {"generic": True, "pools": None, "routes": None}))

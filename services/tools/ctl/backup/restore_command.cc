@@ -203,7 +203,8 @@ absl::Status FillDataDir(const RestoreArguments& arguments, const node::NodeOpti
                           member.initial_cluster.size() == 1
                               ? ""
                               : "The cluster starts once all members have been restored with that "
-                                "ID and are running\n"));
+                                "ID and are running\n",
+                          kBalancerSettingsNote));
   PrintShardCommands(shard_map, result);
   return absl::OkStatus();
 }

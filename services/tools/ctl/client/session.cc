@@ -7,8 +7,10 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
+#include "absl/strings/str_replace.h"
 #include "absl/strings/strip.h"
 #include "common/base/clock.h"
+#include "common/base/escaping.h"
 #include "common/base/parse.h"
 #include "common/base/status_macros.h"
 #include "common/config/user_file.h"
@@ -396,6 +398,16 @@ std::unique_ptr<grpc::ClientContext> Session::NewContext() const {
   AddToken(*context);
   if (!shard_.empty()) context->AddMetadata(etcd::kShardKey, shard_);
   return context;
+}
+
+void Session::AddLogin(grpc::ClientContext& context) const {
+  if (user_.empty()) return;
+  // HTTP/2 does not allow a space at either end of a value.
+  const auto encode = [](const std::string& text) {
+    return absl::StrReplaceAll(PercentEncode(text), {{" ", "%20"}});
+  };
+  context.AddMetadata(etcd::kOperatorUserKey, encode(user_));
+  context.AddMetadata(etcd::kOperatorPasswordKey, encode(password_));
 }
 
 void Session::AddToken(grpc::ClientContext& context) const {

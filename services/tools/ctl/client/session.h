@@ -139,6 +139,8 @@ class Session {
   std::unique_ptr<grpc::ClientContext> NewContext() const;
   // Adds the auth token, if there is one, to the call's metadata.
   void AddToken(grpc::ClientContext& context) const;
+  // Adds the user and the password, if there are any, for a balancer's admin service.
+  void AddLogin(grpc::ClientContext& context) const;
 
   // Runs `attempt` on `channel`. If the server asks for a new auth token, for example because the
   // token has expired, obtains one and runs `attempt` once more. Concurrent calls share one login.

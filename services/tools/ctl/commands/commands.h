@@ -79,8 +79,10 @@ void AddTlsCommands(CLI::App& app, Action& action);
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);
 // Adds `shard {add,move,abort,list,remove}`.
 void AddShardCommands(CLI::App& app, Action& action);
-// Adds `lb {status,policy,weights,drain,undrain,adopt}`.
+// Adds `lb {status,policy,weights,drain,undrain,reset,adopt,forget}`, and calls AddRouteCommands().
 void AddBalancerCommands(CLI::App& app, Action& action);
+// Adds `apply`, `history` and `rollback` to the `lb` command.
+void AddRouteCommands(CLI::App& lb, Action& action);
 // Adds `paxos {status,trace}` and `doctor`.
 void AddNodeCommands(CLI::App& app, Action& action);
 // Adds `cluster-version` and `cluster-version finalize`.

@@ -55,6 +55,11 @@ struct Import {
   bool ignore_corrupt_alarm = false;
 };
 
+// For every command that builds a cluster from a backup or from a survivor.
+inline constexpr char kBalancerSettingsNote[] =
+    "The balancers' stored settings are not restored. If you use stored routes, run "
+    "'synodctl lb apply' again.\n";
+
 }  // namespace synod::ctl
 
 #endif  // SYNOD_SERVICES_TOOLS_CTL_COMMANDS_IMPORT_H_

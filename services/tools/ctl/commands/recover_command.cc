@@ -161,7 +161,8 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
                  "Created cluster ", uuid.ToString(), " at revision ", revision,
                  ". Start its only member with:\n  synod-node --name=", QuoteForShell(member.name),
                  " --data-dir=", QuoteForShell(dir),
-                 " --initial-advertise-peer-urls=", QuoteForShell(member.peer_urls), " ...\n"));
+                 " --initial-advertise-peer-urls=", QuoteForShell(member.peer_urls), " ...\n",
+ kBalancerSettingsNote));
   return absl::OkStatus();
 }
 
