@@ -28,6 +28,7 @@ function(synod_e2e_test name)
 endfunction()
 
 add_subdirectory(api)
+add_subdirectory(balancers)
 add_subdirectory(limits)
 add_subdirectory(operations)
 add_subdirectory(recovery)

@@ -1,0 +1,67 @@
+"""TCP relays that can cut single processes off from a server, without closing a connection."""
+import contextlib
+import os
+import pathlib
+import socket
+import threading
+
+from launch.process import free_address
+
+
+def owns_socket(pid, local_port, remote_port):
+    rows = [line.split() for table in ("tcp", "tcp6")
+            for line in pathlib.Path("/proc/net", table).read_text().splitlines()]
+    names = {f"socket:[{row[9]}]" for row in rows
+             if row[1].endswith(f":{local_port:04X}") and row[2].endswith(f":{remote_port:04X}")}
+    for descriptor in pathlib.Path(f"/proc/{pid}/fd").glob("*"):
+        with contextlib.suppress(OSError):
+            if os.readlink(descriptor) in names:
+                return True
+    return False
+
+
+def split(address):
+    host, port = address.split(":")
+    return host, int(port)
+
+
+class Link:
+    """Forwards to `target`. The data of a process in `clients` waits until its `link` is set."""
+
+    def __init__(self, target, clients):
+        self.address = free_address()
+        self._target = split(target)
+        self._clients = clients
+        self._listener = socket.create_server(split(self.address))
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def close(self):
+        self._listener.shutdown(socket.SHUT_RDWR)
+        self._listener.close()
+
+    def _accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self._serve, args=self._listener.accept(),
+                                 daemon=True).start()
+
+    def _serve(self, client, peer):
+        gates = [process.link for process in self._clients if process.is_running()
+                 and owns_socket(process.pid, peer[1], split(self.address)[1])]
+        with client, contextlib.suppress(OSError), socket.create_connection(self._target) as server:
+            responses = threading.Thread(target=self._pump, args=(server, client, gates),
+                                         daemon=True)
+            responses.start()
+            self._pump(client, server, gates)
+            responses.join()
+
+    @staticmethod
+    def _pump(source, sink, gates):
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(1 << 16):
+                for gate in gates:
+                    gate.wait()
+                sink.sendall(data)
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
