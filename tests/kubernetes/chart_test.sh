@@ -91,6 +91,8 @@ everything+=,monitoring.dashboard.enabled=true
 shards='shards[0].name=s1,shards[1].name=s2,shards[1].replicas=1,shards[1].storage.size=7Gi'
 routing=balancer.pools.a.backends=etcd:///a,balancer.routes[0].pool=a,balancer.policy=weighted
 routing+=,balancer.routes[0].name[0].service=A,balancer.weights.synod-node-0=1000
+stored=balancer.storedRoutes=true
+stored+=,balancer.tlsProfiles.mesh.backend-trusted-ca-file=/etc/synod/tls/ca.crt
 helm lint --quiet --strict --kube-version 1.34.0 $chart
 helm lint --quiet --strict --kube-version 1.34.0 $chart \
   --set "$everything,$shards,$routing,fullnameOverride=synod"
@@ -110,6 +112,7 @@ if [ -n "$programs" ]; then
     expect_valid_flags "$values" replica synod-node
     expect_valid_flags "$values" balancer synod-balancer
   done
+  expect_valid_flags "$everything,$stored" balancer synod-balancer
 fi
 
 expect "$everything" node 1 --leader-priority=synod-node-0=2,synod-node-1=0
@@ -123,6 +126,7 @@ expect "$routing,balancer.secrets[0]=b" balancer 1 --watch-config-file 0 --polic
 expect "$routing,$shards" reconciler 1 --check-config 0 --config-file 1 '--routes=[{' \
   1 '--pools={\"a\":{\"backends\":\"etcd:///a\"}}' 1 --weights=synod-node-0=1000
 expect_rejected balancer.weights.synod-node-3=1 "the members are synod-node-0, synod-node-1"
+expect "$stored" balancer 1 --stored-routes 1 '"tls-profiles"'
 # Settings that cannot be in the file become flags.
 # shellcheck disable=SC2016 # Kubernetes expands the variable.
 expect "$routing"',balancer.pools.a.zone=$(ZONE)' balancer 1 --pools 0 '"pools"' 0 --routes

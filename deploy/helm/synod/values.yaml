@@ -96,6 +96,11 @@ balancer:
   # Your own gRPC services (docs/balancer/pools.md). The cluster is the pool "default".
   pools: {}
   routes: []
+  # Takes those from the store instead (docs/balancer/shared-settings.md). Run `synodctl lb apply`
+  # first, because the pods are not ready without routes.
+  storedRoutes: false
+  # The TLS files of stored pools, such as { mesh: { backend-trusted-ca-file: /etc/synod/tls/ca.crt } }.
+  tlsProfiles: {}
   # The console's read-only data page (docs/balancer/console.md), only for kubectl port-forward.
   # With tls.enabled, it requires authentication, because viewers present no certificate.
   consoleData: false

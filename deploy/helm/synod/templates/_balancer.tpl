@@ -5,6 +5,7 @@
 {{- range $key, $value := pick $values "pools" "routes" -}}
 {{- if $value }}{{ $_ := set $settings $key $value }}{{ end -}}
 {{- end -}}
+{{- with $values.tlsProfiles }}{{ $_ := set $settings "tls-profiles" . }}{{ end -}}
 {{- $members := list -}}
 {{- range $component, $count := dict "node" .Values.nodes.replicas "replica" .Values.readReplicas.replicas -}}
 {{- range until (int $count) }}{{ $members = append $members (printf "%s-%s-%d" (include "synod.name" $) $component .) }}{{ end -}}
@@ -66,6 +67,9 @@ args:
   {{- if not (hasKey $file $key) }}
   - {{ printf "--%s=%s" $key (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
   {{- end }}
+  {{- end }}
+  {{- if $values.storedRoutes }}
+  - --stored-routes
   {{- end }}
   - --threads={{ $values.threads }}
   {{- with $values.maxConnectionAge }}

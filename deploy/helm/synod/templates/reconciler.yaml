@@ -14,7 +14,7 @@ so nothing else would make the upgrade fail.
 {{- range $shard, $values := include "synod.shards" . | fromYaml }}{{ $_ := set $clusters $shard (dict (print "shard-" $shard) $values) }}{{ end -}}
 {{- range $shard, $components := $clusters }}
 {{- $component := trimSuffix "-" (print "reconciler-" $shard) }}
-{{- $check := and (not $shard) (or $.Values.balancer.pools $.Values.balancer.routes) }}
+{{- $check := and (not $shard) (or $.Values.balancer.pools $.Values.balancer.routes $.Values.balancer.tlsProfiles) }}
 {{- $keep := list }}
 {{- $urls := list }}
 {{- range $name, $values := $components }}
