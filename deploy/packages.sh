@@ -12,8 +12,8 @@
 # shellcheck disable=SC2034 # The arrays are accessed by name.
 set -euo pipefail
 
-groups=(build clang tour test full lint debian archive package analysis models arm64 kubernetes
-  applications bench)
+groups=(build clang tour python test full lint debian archive package analysis models arm64
+  kubernetes applications bench)
 
 # Needed to build the programs and to run the quick tests.
 build_packages=(
@@ -269,7 +269,8 @@ provide_build_dependencies() {
   cp "$environment" "$prefix/" # Marks the environment as complete.
 }
 
-# Creates the virtual environment in which the tests run Python.
+# Creates the virtual environment in which the tests and the chat example run Python. The group
+# "python" has nothing else.
 provide_python() {
   local prefix=$root/build/python requirements=$root/examples/requirements.txt
   if cmp -s "$requirements" "$prefix/requirements.txt" && [ -x "$prefix/bin/python3" ]; then
@@ -328,7 +329,7 @@ fi
 required_groups=()
 for group in "${@:-}"; do
   [[ " ${groups[*]} " = *" $group "* ]] || fail "expected 'list' or any of: ${groups[*]}"
-  [[ $group = build || $group = tour ]] || required_groups+=("$group")
+  [[ $group = build || $group = tour || $group = python ]] || required_groups+=("$group")
 done
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -349,5 +350,5 @@ if is_installed build; then
 else
   provide_build_dependencies
 fi
-[[ " $* " != *" test "* ]] || provide_python
+[[ " $* " != *" test "* && " $* " != *" python "* ]] || provide_python
 unpack_packages "$@"

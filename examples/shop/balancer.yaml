@@ -24,3 +24,6 @@ routes:
   # A timeout would end this stream.
   - name: [{service: shop.Inventory, method: WatchStock}]
     pool: inventory
+  # Orders calls this method through the internal balancer, which knows its callers.
+  - name: [{service: shop.Inventory, method: Reserve}]
+    allow: []

@@ -1,12 +1,12 @@
 #!/bin/bash
-# Runs the shop on the loopback interface: three nodes, one balancer and three replicas of each
+# Runs the shop on the loopback interface: three nodes, two balancers and three replicas of each
 # service. It is independent of the cluster of deploy/local/up.sh.
 #
 #   examples/shop/run.sh                 build what is missing, and start what is not running
 #   examples/shop/run.sh stop            stop everything, and keep the data
 #   examples/shop/run.sh stop --wipe     also remove the data
 #
-# Data, passwords, logs and PID files are in build/shop. The shop uses 50 ports from 9300, or from
+# Data, credentials, logs and PID files are in build/shop. The shop uses 50 ports from 9300, or from
 # SHOP_FIRST_PORT.
 set -euo pipefail
 example=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -69,6 +69,7 @@ await() {
 offsets_of() {
   case $1 in
     balancer) echo 0 1 2 3 ;;
+    internal) echo 4 5 6 ;;
     n*) echo "1${1#n} 2${1#n}" ;;
     orders-*) echo "3${1#*-}" ;;
     inventory-*) echo "4${1#*-}" ;;
@@ -100,27 +101,50 @@ start_store() {
     touch "$state/has-users"
   fi
 
-  [ -e "$state/balancer.yaml" ] || cp "$example/balancer.yaml" "$state"
-  SYNOD_BALANCER_BACKEND_USER=balancer:$(< "$state/passwords/balancer") \
-    start balancer "$bin/synod-balancer" "--backends=${backends[*]}" \
-    "--service-listen=$(address 0)" "--listen=$(address 1)" \
-    "--admin-listen=$(address 2)" "--admin-grpc-listen=$(address 3)" \
-    "--config-file=$state/balancer.yaml" --watch-config-file
+  start_balancer balancer "--backends=${backends[*]}" "--service-listen=$(address 0)" \
+    "--listen=$(address 1)" "--admin-listen=$(address 2)" "--admin-grpc-listen=$(address 3)"
+  start_balancer internal "--backends=${backends[*]}" "--trusted-ca-file=$state/tls/ca.crt" \
+    "--cert-file=$state/tls/internal.crt" "--key-file=$state/tls/internal.key" \
+    "--listen=$(address 4)" "--admin-listen=$(address 5)" "--admin-grpc-listen=$(address 6)"
   await "the balancer" is_ready "$(address 2)"
+  await "the internal balancer" is_ready "$(address 5)"
 }
 
+# start_balancer NAME FLAG...
+start_balancer() {
+  [ -e "$state/$1.yaml" ] || cp "$example/$1.yaml" "$state"
+  SYNOD_BALANCER_BACKEND_USER=balancer:$(< "$state/passwords/balancer") \
+    start "$1" "$bin/synod-balancer" "${@:2}" "--config-file=$state/$1.yaml" --watch-config-file
+}
+
+# Orders reads its certificate from a directory with fixed file names.
+create_certificates() {
+  [ ! -e "$state/tls/orders" ] || return 0
+  "$root/deploy/local/certificates.sh" "$state/tls" internal orders guest
+  mkdir "$state/tls/orders"
+  ln -s ../ca.crt "$state/tls/orders"
+  ln -s ../orders.crt "$state/tls/orders/tls.crt"
+  ln -s ../orders.key "$state/tls/orders/tls.key"
+}
+
+# receives_calls NAME ADMIN_OFFSET
 receives_calls() {
-  "$bin/synodctl" "--admin=$(address 3)" lb status "--pool=${1%-*}" |
+  "$bin/synodctl" "--admin=$(address "$2")" lb status "--pool=${1%-*}" |
     grep -E "$(address "$(offsets_of "$1")") .* (ready|draining)"
 }
 
 start_services() {
-  local name
+  local name balancer tls
   for name in "${replicas[@]}"; do
-    SHOP_PORT=$((first_port + $(offsets_of "$name"))) SHOP_BALANCER=$(address 1) \
+    balancer=$(address 1) tls=
+    [[ $name != orders-* ]] || balancer=$(address 4) tls=$state/tls/orders
+    SHOP_PORT=$((first_port + $(offsets_of "$name"))) SHOP_BALANCER=$balancer SHOP_TLS_DIR=$tls \
       SHOP_PASSWORD=$(< "$state/passwords/${name%-*}") start "$name" "$bin/shop-${name%-*}"
   done
-  for name in "${replicas[@]}"; do await "$name" receives_calls "$name"; done
+  for name in "${replicas[@]}"; do
+    await "$name" receives_calls "$name" 3
+    [[ $name == orders-* ]] || await "$name" receives_calls "$name" 6
+  done
 }
 
 print_next_steps() {
@@ -146,7 +170,7 @@ END
 # Fails before anything starts, so that another program is never mistaken for a part of the shop.
 require_free_ports() {
   local name offset
-  for name in "${nodes[@]}" balancer "${replicas[@]}"; do
+  for name in "${nodes[@]}" balancer internal "${replicas[@]}"; do
     ! running_pid "$name" > /dev/null || continue
     for offset in $(offsets_of "$name"); do
       ! (exec 3<> "/dev/tcp/127.0.0.1/$((first_port + offset))") 2> /dev/null ||
@@ -178,16 +202,17 @@ up() {
   done
   started=()
   trap 'stop "${started[@]}"' EXIT # A failed start leaves nothing behind.
+  create_certificates
   start_store
   start_services
   trap - EXIT
   print_next_steps
 }
 
-# The replicas stop first, because they need the balancer and the store to deregister.
+# The replicas stop first, because they need the balancers and the store to deregister.
 down() {
   stop "${replicas[@]}"
-  stop balancer
+  stop balancer internal
   stop "${nodes[@]}"
   echo "The shop has stopped."
 }

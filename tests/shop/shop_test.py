@@ -136,7 +136,10 @@ class ShopTest(unittest.TestCase):
     def start_balancer(cls, add_cleanup, name, *flags):
         balancer = Balancer(cls.cluster, name)
         balancer.service_address = free_address()
-        balancer.flags = [f"--config-file={EXAMPLE}/balancer.yaml", "--threads=1",
+        # Orders uses these balancers too. The commands of README.md test the internal one.
+        config = cls.cluster.directory / f"{name}.yaml"
+        config.write_text((EXAMPLE / "balancer.yaml").read_text().partition("  # Orders calls")[0])
+        balancer.flags = [f"--config-file={config}", "--threads=1",
                           f"--service-listen={balancer.service_address}",
                           f"--backend-user=balancer:{password('balancer')}", *flags]
         balancer.start()
