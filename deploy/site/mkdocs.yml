@@ -48,11 +48,15 @@ nav:
           - grpcurl: repository/examples/grpcurl/README.md
           - Your own gRPC service: repository/examples/generic/README.md
           - The shop: repository/examples/shop/README.md
+          - The chat: repository/examples/chat/README.md
   - Balancer:
       - balancer/policies.md
       - balancer/load-balancing.md
       - balancer/generic-mode.md
       - balancer/pools.md
+      - balancer/shared-settings.md
+      - balancer/stateful.md
+      - balancer/access.md
       - balancer/console.md
   - Operating:
       - Overview: operating/README.md

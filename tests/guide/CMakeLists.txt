@@ -23,8 +23,10 @@ endfunction()
 synod_example_test(tour docs/introduction/tour.md e2e)
 synod_example_test(writing_clients docs/introduction/clients.md e2e)
 synod_example_test(policies docs/balancer/policies.md e2e)
+synod_example_test(shared_settings docs/balancer/shared-settings.md e2e)
 synod_example_test(python examples/python/README.md e2e)
 synod_example_test(generic examples/generic/README.md e2e)
+synod_example_test(chat examples/chat/README.md e2e)
 synod_example_test(cpp examples/cpp/README.md release)
 # The go_clients fixture builds grpcurl if Go is recent enough. It also downloads and compiles the
 # modules of the Go examples, so all go.mod files must list the same versions.
