@@ -19,6 +19,9 @@ namespace {
 constexpr absl::Duration kNodeDiscoveryTimeout = absl::Seconds(5);
 // Waiting for a backend avoids rejecting the calls that arrive right after a start or a reload.
 constexpr absl::Duration kBackendReadyTimeout = absl::Seconds(2);
+// New overrides wait for new pools, and must be in effect within a second.
+constexpr absl::Duration kHurriedReadyTimeout = absl::Milliseconds(300);
+constexpr absl::Duration kReadyPollInterval = absl::Milliseconds(50);
 // Only the verdicts in the log and in the timeline use a report of this age.
 constexpr absl::Duration kMaxRouteReportAge = absl::Milliseconds(500);
 
@@ -115,6 +118,12 @@ absl::StatusOr<PoolSet::Pool> PoolSet::Prepare(const PoolOptions& options, const
   return pool;
 }
 
+bool PoolSet::HasPendingOverrides() const {
+  const std::shared_ptr<const Control> control = store();
+  return control != nullptr && shared_settings_ &&
+         control->view()->settings_version > shared_settings_->version();
+}
+
 absl::Status PoolSet::AwaitNewPools(const Pools& pools) const {
   const MonotonicTime start_time = clock_->Monotonic();
   const auto remaining = [&](absl::Duration timeout) {
@@ -128,7 +137,10 @@ absl::Status PoolSet::AwaitNewPools(const Pools& pools) const {
       RETURN_IF_ERROR(WithPoolName(
           options.pool, pool.control->AwaitValidWeightNames(remaining(kNodeDiscoveryTimeout))));
     }
-    pool.control->AwaitReady(remaining(kBackendReadyTimeout));
+    while (!pool.control->AwaitReady(remaining(kHurriedReadyTimeout)) &&
+           remaining(kBackendReadyTimeout) > absl::ZeroDuration() && !HasPendingOverrides()) {
+      pool.control->AwaitReady(std::min(kReadyPollInterval, remaining(kBackendReadyTimeout)));
+    }
   }
   return absl::OkStatus();
 }

@@ -111,6 +111,7 @@ class PoolSet {
   // Returns null if `files` is empty. Pools with the same files share their credentials.
   absl::StatusOr<std::shared_ptr<const BackendCredentials>> LoadCredentials(
       const TlsFiles& files, const Pool* existing, const Pools& prepared) const;
+  bool HasPendingOverrides() const;
   absl::Status AwaitNewPools(const Pools& pools) const;
   // Fails if a working route would move to new pools that cannot serve it.
   absl::Status CheckHandover(const Pools& pools, const RouteTable& routes) const;

@@ -39,6 +39,7 @@ SettingsEditor::SettingsEditor(SettingsFollower* follower, const AdminCaller* ca
   if (store_ == nullptr) return;
   BackendAccess access = store_->access();
   as_balancer_.emplace(access, StoreConnection::Metadata(), /*canceler=*/nullptr, clock_);
+  as_balancer_->set_token(follower_.token());
 
   StoreConnection::Metadata metadata;
   if (caller_.certificate.empty() || !caller_.user.empty() || !caller_.token.empty()) {
@@ -179,10 +180,15 @@ absl::StatusOr<cluster::v1::SharedSettings> SettingsEditor::Change(Edit edit) {
 
   const absl::Status& error = stored.status();
   if (!may_be_stored && !absl::IsUnavailable(error)) return error;
+  if (!absl::IsUnavailable(error)) {
+    return absl::UnavailableError(
+        "the store did not respond, and the change may have been stored; check with 'synodctl lb "
+        "status' and 'synodctl lb history'");
+  }
   return absl::UnavailableError(
       absl::StrCat(error.message(),
                    may_be_stored ? "; the change may have been stored" : "; nothing has changed",
-                   "; without a quorum, change each balancer with --local"));
+                   "; without a quorum, use --local for a policy, weights or a drain"));
 }
 
 absl::StatusOr<SharedSnapshot> SettingsEditor::Await(uint64_t version, absl::Duration timeout,

@@ -256,14 +256,14 @@ class LoopControl final : public Control {
 
   absl::Status AwaitValidWeightNames(absl::Duration timeout) const override {
     const auto all_names_valid = [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      return CheckWeights(desired_.settings.weights).ok();
+      return CheckWeights(options_.settings.weights).ok();
     };
     const absl::MutexLock lock(&mutex_);
     if (step_done_.Await(&mutex_, timeout, all_names_valid)) return absl::OkStatus();
     const bool names_known =
         options_.generic ? !latest_view_->backends.empty() : latest_view_->cluster_id != 0;
     if (!names_known) return absl::OkStatus();
-    return CheckWeights(desired_.settings.weights);
+    return CheckWeights(options_.settings.weights);
   }
 
  private:

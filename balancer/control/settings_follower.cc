@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/clock.h"
 #include "common/base/escaping.h"
 #include "common/base/random.h"
 #include "common/base/status_macros.h"
@@ -35,6 +36,10 @@ absl::Duration RetryDelayAfter(const absl::Status& error) {
   const bool is_transient =
       absl::IsUnavailable(error) || absl::IsAborted(error) || absl::IsNotFound(error);
   return is_transient ? kQuickRetryDelay : kSlowRetryDelay;
+}
+
+bool IsLasting(const absl::Status& status) {
+  return !status.ok() && RetryDelayAfter(status) == kSlowRetryDelay;
 }
 
 bool HasOpenDrain(const BalancerReport& report) {
@@ -89,12 +94,22 @@ SettingsFollower::~SettingsFollower() {
 
 void SettingsFollower::Synchronize() {
   const MonotonicTime deadline = clock_->Monotonic() + kMaxSynchronizationTime;
-  do {
+  while (true) {
     fetch_retry_time_ = report_retry_time_ = MonotonicTime::InfinitePast();
     RunOnce();
+    if (!CanSynchronizeSoon() || clock_->Monotonic() >= deadline) return;
     // The response to the report may name a version that a concurrent command has not waited for.
-  } while (settings_ && (is_behind() || absl::IsAborted(report_status_)) && fetch_status_.ok() &&
-           clock_->Monotonic() < deadline);
+    if (sent_report_ && !is_behind()) return;
+    absl::SleepFor(kQuickRetryDelay);
+  }
+}
+
+// An outage or a missing permission must not delay the start.
+bool SettingsFollower::CanSynchronizeSoon() const {
+  if (!connection_) return false;
+  const View& view = connection_->view();
+  return view.settings_version && view.ReadyVoterCount() > 0 && !view.lacks_credentials &&
+         !IsLasting(fetch_status_) && !IsLasting(report_status_);
 }
 
 void SettingsFollower::Start() {
@@ -116,6 +131,11 @@ BalancerReport SettingsFollower::CurrentReport() const {
   lock.Release();
   target_.Describe(report);
   return report;
+}
+
+std::string SettingsFollower::token() const {
+  const absl::MutexLock lock(&mutex_);
+  return token_;
 }
 
 bool SettingsFollower::is_behind() const {
@@ -210,7 +230,7 @@ void SettingsFollower::FollowRoutes() {
     request.set_version(version);
     const auto routes =
         connection_->Call<Balancers>(&Balancers::Stub::GetRoutes, request, kRoutesRead);
-    if (!routes.ok() && RetryDelayAfter(routes.status()) == kQuickRetryDelay)
+    if (!routes.ok() && !IsLasting(routes.status()))
       return connection_->Disconnect();
     status = routes.ok() ? target_.ApplyRoutes(routes->text()) : routes.status();
   }
@@ -280,8 +300,9 @@ absl::Status SettingsFollower::ReportIfDue() {
       connection_->Call<Balancers>(&Balancers::Stub::Report, request, kReportWrite);
   if (absl::IsUnavailable(response.status())) connection_->Disconnect();
   const absl::MutexLock progress_lock(&mutex_);
+  token_ = connection_->token();
   if (!response.ok()) {
-    if (RetryDelayAfter(response.status()) == kSlowRetryDelay) progress_.clear_id();
+    if (IsLasting(response.status())) progress_.clear_id();
     return response.status();
   }
 
@@ -297,7 +318,7 @@ absl::Status SettingsFollower::ReportIfDue() {
 void SettingsFollower::LogOutcome(const char* event, const absl::Status& status,
                                   absl::Status& previous) {
   const bool is_new = std::exchange(previous, status) != status;
-  if (is_new && !status.ok() && RetryDelayAfter(status) == kSlowRetryDelay)
+  if (is_new && IsLasting(status))
     log_->Warn(event).With("error", status.message());
 }
 

@@ -67,11 +67,14 @@ class SettingsFollower {
 
   // Returns what the follower would report now. The ID is empty unless the store has a report.
   cluster::v1::BalancerReport CurrentReport() const;
+  // Returns the balancer's token for the store, if it has one. A login is expensive.
+  std::string token() const;
   SettingsTarget& target() const { return target_; }
 
  private:
   // Returns the time until the next run is due.
   absl::Duration RunOnce();
+  bool CanSynchronizeSoon() const;
   void FollowStore(const Control& store);
   absl::Status FetchSettings();
   void FollowRoutes();
@@ -105,6 +108,7 @@ class SettingsFollower {
 
   mutable absl::Mutex mutex_;
   cluster::v1::BalancerReport progress_ ABSL_GUARDED_BY(mutex_);  // All but the target's part.
+  std::string token_ ABSL_GUARDED_BY(mutex_);
   uint64_t newest_version_ ABSL_GUARDED_BY(mutex_) = 0;
   bool has_news_ ABSL_GUARDED_BY(mutex_) = true;  // The report may have changed.
 

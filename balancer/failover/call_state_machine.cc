@@ -107,6 +107,10 @@ void CallStateMachine::OnConnected(size_t max_header_bytes) {
     headers_.Set("grpc-timeout", FormatGrpcTimeout(timeout - elapsed));
   }
 
+  // The connection may be faster than the timer that a new view has set.
+  if (route_.view != context_->view && ViewForbidsBackend())
+    return OnConnectFailed(/*unreachable=*/false, "no longer usable");
+
   has_connected_ = true;
   if (!SendRequest()) return OnConnectFailed(/*unreachable=*/false, "not accepting new streams");
   state_ = State::kOpen;
@@ -397,14 +401,16 @@ bool CallStateMachine::HasLostOwner() const {
   return owner == nullptr || owner->address != route_.backend->address;
 }
 
+// A generic call cannot move once it has been sent, so it must not be sent against a new view.
+bool CallStateMachine::ViewForbidsBackend() const {
+  if (!context_->view->generic) return false;
+  const Backend* const backend = context_->view->Find(route_.backend->address);
+  return (backend != nullptr && backend->is_drained) || HasLostOwner();
+}
+
 bool CallStateMachine::ShouldMove() const {
-  const View& view = *context_->view;
-  // A generic call cannot move once it has been sent, so it must not be sent against a new view.
-  if (view.generic && !is_open()) {
-    const Backend* const backend = view.Find(route_.backend->address);
-    if ((backend != nullptr && backend->is_drained) || HasLostOwner()) return true;
-  }
-  return retry_state_.ShouldMove(route_, view, is_open());
+  return (!is_open() && ViewForbidsBackend()) ||
+         retry_state_.ShouldMove(route_, *context_->view, is_open());
 }
 
 void CallStateMachine::MoveOrRebalance() {

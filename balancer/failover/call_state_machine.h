@@ -287,6 +287,7 @@ class CallStateMachine {
   void CarryOut(const Verdict& verdict);
 
   void Wait(State state, absl::Duration delay);
+  bool ViewForbidsBackend() const;
   bool ShouldMove() const;
   void MoveOrRebalance();
   void SetTimer(absl::Duration delay);

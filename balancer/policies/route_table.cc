@@ -190,7 +190,9 @@ bool RouteTable::needs_certificates() const {
 absl::Status RouteTable::CheckAccess(absl::string_view path,
                                      std::span<const std::string> names) const {
   if (cluster_api_ != nullptr) RETURN_IF_ERROR(cluster_api_->CheckAccess(path, names));
-  return IsReserved(path) ? absl::OkStatus() : access_.Check(path, names);
+  // Reflection also reaches the backends of the other routes.
+  if (IsReserved(path) && !absl::StartsWith(path, "/grpc.reflection.")) return absl::OkStatus();
+  return access_.Check(path, names);
 }
 
 std::optional<std::string> RouteTable::FindClusterService() const {

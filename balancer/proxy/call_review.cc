@@ -32,12 +32,6 @@ bool ReviewCall(Call& call) {
     call.Fail(*std::move(denial));
     return false;
   }
-  if (backend.is_open() &&
-      backend.pool().view->closed_backends.contains(backend.route().backend->name)) {
-    backend.Fail({.reason = absl::StrCat("backend ", backend.route().backend->NameAndAddress(),
-                                         " has been drained")});
-    return false;
-  }
 
   const bool has_changed_pool = call.pool().view->generic && HasChangedPool(call);
   if (!has_changed_pool && !(backend.is_open() && backend.HasLostOwner())) {
@@ -56,6 +50,17 @@ bool ReviewCall(Call& call) {
 }
 
 }  // namespace
+
+void EndCallsToClosedBackends(PoolContext& pool) {
+  if (pool.view->closed_backends.empty()) return;
+  // A failure may start or delete other calls.
+  for (size_t i = 0; i < pool.backend_calls.size(); ++i) {
+    BackendCall& call = *pool.backend_calls[i];
+    if (!call.is_open() || !pool.view->closed_backends.contains(call.route().backend->name)) continue;
+    call.Fail({.reason = absl::StrCat("backend ", call.route().backend->NameAndAddress(),
+                                      " has been drained")});
+  }
+}
 
 bool ReviewCalls(PoolContext& pool) {
   // No call is deleted before the end of the loop's iteration, but a retry may start another.

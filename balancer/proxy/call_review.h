@@ -12,6 +12,11 @@
 
 namespace synod::balancer {
 
+// Handles the second case, also for hedges and for calls from another pool. May miss a call, so it
+// must be repeated.
+void EndCallsToClosedBackends(PoolContext& pool);
+
+// Handles the other cases.
 // Returns true if some calls have been given time to finish, so that another review must follow.
 bool ReviewCalls(PoolContext& pool);
 

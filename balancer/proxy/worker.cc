@@ -28,8 +28,7 @@ bool HasNewlyReadyBackend(const View& before, const View& after) {
 }
 
 // The expiry of the owners advances every few seconds, which concerns no open call.
-bool MayEndCalls(const View& before, const View& after) {
-  if (before.closed_backends != after.closed_backends) return true;
+bool HasNewOwners(const View& before, const View& after) {
   return after.ownership &&
          (!before.ownership || before.ownership->owners != after.ownership->owners ||
           before.ownership->election_revision != after.ownership->election_revision);
@@ -72,7 +71,7 @@ void PoolContext::SetView(const View& new_view, const BackendTls& tls) {
     worker.pool_observer->OnPoolAbandoned(*this);
   connections.SetTls(tls);
   connections.SetView(*view);
-  if (MayEndCalls(*previous, *view)) worker.PoolOf(*root).needs_review = true;
+  if (HasNewOwners(*previous, *view)) worker.PoolOf(*root).needs_review = true;
   const bool should_rebalance = hides_failures() && HasNewlyReadyBackend(*previous, *view);
   for (BackendCall* call : backend_calls) {
     call->OnViewChanged();
@@ -117,6 +116,7 @@ void PoolContext::ReviewCallsIfDue() {
 
 void PoolContext::Sweep() {
   ReviewCallsIfDue();
+  EndCallsToClosedBackends(*this);
   for (BackendCall* call : backend_calls) call->CheckStall();
   connections.FreeRetired();
   std::erase_if(shard_pools, [this](const std::unique_ptr<PoolContext>& pool) {

@@ -132,13 +132,17 @@ void AuditChangeSettings(const v1::ChangeSettingsRequest& request, AuditDetails&
 }
 
 void ReportBalancer(Call& call, v1::ReportRequest& request) {
+  // A balancer's client has the balancer's address, and could take its place in the list.
+  if (call.HasMetadata(etcd::kClientKey))
+    return call.Fail(absl::PermissionDeniedError("synod: a balancer must report to a node itself"));
+
   const auto record = [&](SharedBalancerState& state, const kv::ReadView& view) -> absl::Status {
     // A caller that cannot read the proposed routes must not be able to reject them.
     if (request.report().routes().has_proposal() &&
         !CheckAudience(call, view.auth(), Audience::kManagers).ok())
       return NotAManagerError();
     ASSIGN_OR_RETURN(kv::BalancerRecordsRequest command,
-                     state.PlanReport(request, call.connection().host()));
+                     state.PlanReport(request, call.connection().host(), call.authorizer().admitted_principal().user));
     WriteRecords(call, std::move(command), [&](uint64_t version, kv::Revision revision) {
       v1::ReportResponse response;
       response.set_id(BalancerIdOf(request.secret()));

@@ -137,6 +137,7 @@ absl::StatusOr<std::vector<BalancerReport>> SharedBalancerState::ReadReports() c
 absl::StatusOr<std::vector<BalancerReport>> SharedBalancerState::ListReports() const {
   ASSIGN_OR_RETURN(std::vector<BalancerReport> reports, ReadReports());
   std::erase_if(reports, HasExpired);
+  for (BalancerReport& report : reports) report.clear_user();
   return reports;
 }
 
@@ -202,7 +203,7 @@ absl::StatusOr<kv::BalancerRecordsRequest> SharedBalancerState::PlanChange(
 }
 
 absl::StatusOr<kv::BalancerRecordsRequest> SharedBalancerState::PlanReport(
-    const cluster::v1::ReportRequest& request, const std::string& host) const {
+    const cluster::v1::ReportRequest& request, const std::string& host, const std::string& user) const {
   const std::string id = BalancerIdOf(request.secret());
   const std::string record_name = absl::StrCat(kReportRecordPrefix, id);
   if (!request.has_report()) return kv::BalancerRecordsRequest{.records = {{record_name, ""}}};
@@ -210,6 +211,7 @@ absl::StatusOr<kv::BalancerRecordsRequest> SharedBalancerState::PlanReport(
   BalancerReport own = request.report();
   own.set_id(id);
   own.set_host(host);
+  own.set_user(user);
   own.set_time_ms(absl::ToUnixMillis(now_));
   RETURN_IF_ERROR(CheckRecordSize("the report", own.ByteSizeLong(), kMaxRecordBytes));
   kv::BalancerRecordsRequest command{.records = {{record_name, own.SerializeAsString()}}};
@@ -218,12 +220,12 @@ absl::StatusOr<kv::BalancerRecordsRequest> SharedBalancerState::PlanReport(
   std::erase_if(reports, [&](const BalancerReport& other) {
     if (other.id() == id) return true;
     const bool is_replaced =
-        request.replaces_predecessor() && other.name() == own.name() && other.host() == host;
+        request.replaces_predecessor() && other.name() == own.name() && other.host() == host && other.user() == user;
     if (!is_replaced && !HasExpired(other)) return false;
     command.records.push_back({absl::StrCat(kReportRecordPrefix, other.id()), ""});
     return true;
   });
-  if (reports.size() >= kMaxBalancers) {
+  if (std::cmp_greater_equal(std::ranges::count(reports, user, &BalancerReport::user), kMaxBalancers)) {
     return absl::OutOfRangeError(absl::StrCat("synod: the cluster already lists ", kMaxBalancers,
                                               " balancers; see 'synodctl lb status'"));
   }

@@ -31,7 +31,7 @@ class SharedBalancerState {
   // A balancer reports every minute. One that has vanished may still be serving, so commands keep
   // waiting for it. After this time, it has most likely been replaced.
   static constexpr absl::Duration kReportLifetime = absl::Minutes(10);
-  static constexpr size_t kMaxBalancers = 256;
+  static constexpr size_t kMaxBalancers = 256;  // Per user, so that none can crowd out another.
   static constexpr size_t kMaxRecordBytes = 256 << 10;  // For the settings, and for each report.
   static constexpr size_t kMaxRoutesBytes = 1 << 20;
   static constexpr int kKeptRoutesVersions = 20;
@@ -50,7 +50,7 @@ class SharedBalancerState {
   absl::StatusOr<kv::BalancerRecordsRequest> PlanChange(
       const cluster::v1::ChangeSettingsRequest& request, const std::string& author);
   absl::StatusOr<kv::BalancerRecordsRequest> PlanReport(const cluster::v1::ReportRequest& request,
-                                                        const std::string& host) const;
+                                                        const std::string& host, const std::string& user) const;
 
  private:
   SharedBalancerState(const kv::ReadView* view, absl::Time now) : view_(*view), now_(now) {}

@@ -187,7 +187,7 @@ void ViewService::NoteIfUnconfirmed(const Stream& stream, const StreamState& str
                                     const wire::View& view) const {
   constexpr size_t kMaxNameBytes = 300;
   const absl::string_view name = stream.Metadata(etcd::kBalancerNameKey).substr(0, kMaxNameBytes);
-  if (name.empty() && !stream_state.balancer_url) return;
+  if ((name.empty() && !stream_state.balancer_url) || !stream.Metadata(etcd::kClientKey).empty()) return;
 
   const bool lacks_credentials = view.has_restriction() && !view.restriction().starting();
   if (!name.empty() && !lacks_credentials) return environment_.balancers.RemoveUnconfirmed(&stream);

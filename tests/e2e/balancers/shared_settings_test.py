@@ -58,6 +58,18 @@ class SharedSettingsTest(FrontDoorTest):
         self.register("app", self.replicas[0])
         self.await_backends("app", self.replicas)
 
+    def test_weight_of_a_removed_backend_does_not_block_a_start(self):
+        self.apply({"app": {"backends": f"{self.a},{self.b}"}})
+        self.lb("weights", f"{self.a}=5", "--pool=app")
+        self.apply({"app": {"backends": self.b}})
+        self.assertEqual(self.reached([self.add_door()]), {self.b})
+
+    def test_client_cannot_report_in_place_of_its_balancer(self):
+        token = self.store("auth/authenticate", {"name": "app", "password": "secret"})["token"]
+        door = self.doors[0]
+        self.assertEqual(door.send("/synod.cluster.v1.Balancers/Report", token=token,
+                                   address=door.client_address), Code.PERMISSION_DENIED)
+
     def test_change_needs_a_login_with_the_root_role(self):
         for user in (None, "root:wrong", "app:secret"):
             for flags in ([], ["--local"]):

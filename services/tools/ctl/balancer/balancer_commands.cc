@@ -28,6 +28,8 @@ using balancer::v1::Admin;
 using balancer::v1::State;
 
 constexpr absl::Duration kDrainPollInterval = absl::Milliseconds(200);
+// An election in the store must not end the wait for a drain.
+constexpr absl::Duration kMaxOutage = absl::Seconds(10);
 
 struct LbArguments {
   std::string value;  // The positional argument.
@@ -221,8 +223,15 @@ absl::StatusOr<ExitCode> AwaitDrain(const AdminClient& client, const LbArguments
                                     MonotonicTime grace_end) {
   const SystemClock clock;
   balancer::v1::DrainRequest request = MakeDrainRequest(arguments);
+  MonotonicTime response_time = clock.Monotonic();
   for (uint64_t shown_calls = 0;; absl::SleepFor(kDrainPollInterval)) {
-    ASSIGN_OR_RETURN(const auto list, client.Call(&Admin::Stub::GetDrain, request));
+    const auto response = client.Call(&Admin::Stub::GetDrain, request);
+    if (absl::IsUnavailable(response.status()) && clock.Monotonic() < response_time + kMaxOutage)
+      continue;
+    RETURN_IF_ERROR(response.status());
+    response_time = clock.Monotonic();
+
+    const balancer::v1::BalancerList& list = *response;
     if (const ExitCode exit_code = ReportShortfalls(list); exit_code != kOk) return exit_code;
     uint64_t open_calls = 0;
     for (const auto& balancer : list.balancers()) open_calls += balancer.open_calls();
