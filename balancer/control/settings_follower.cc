@@ -230,8 +230,7 @@ void SettingsFollower::FollowRoutes() {
     request.set_version(version);
     const auto routes =
         connection_->Call<Balancers>(&Balancers::Stub::GetRoutes, request, kRoutesRead);
-    if (!routes.ok() && !IsLasting(routes.status()))
-      return connection_->Disconnect();
+    if (!routes.ok() && !IsLasting(routes.status())) return connection_->Disconnect();
     status = routes.ok() ? target_.ApplyRoutes(routes->text()) : routes.status();
   }
 
@@ -318,8 +317,7 @@ absl::Status SettingsFollower::ReportIfDue() {
 void SettingsFollower::LogOutcome(const char* event, const absl::Status& status,
                                   absl::Status& previous) {
   const bool is_new = std::exchange(previous, status) != status;
-  if (is_new && IsLasting(status))
-    log_->Warn(event).With("error", status.message());
+  if (is_new && IsLasting(status)) log_->Warn(event).With("error", status.message());
 }
 
 }  // namespace synod::balancer

@@ -56,7 +56,8 @@ void EndCallsToClosedBackends(PoolContext& pool) {
   // A failure may start or delete other calls.
   for (size_t i = 0; i < pool.backend_calls.size(); ++i) {
     BackendCall& call = *pool.backend_calls[i];
-    if (!call.is_open() || !pool.view->closed_backends.contains(call.route().backend->name)) continue;
+    if (!call.is_open() || !pool.view->closed_backends.contains(call.route().backend->name))
+      continue;
     call.Fail({.reason = absl::StrCat("backend ", call.route().backend->NameAndAddress(),
                                       " has been drained")});
   }

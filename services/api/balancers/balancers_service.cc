@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "common/base/status_macros.h"
 #include "common/etcd/metadata.h"
+#include "common/grpc/grpc_headers.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/balancers/shared_state.h"
 #include "services/api/call/password_work.h"
@@ -133,7 +134,7 @@ void AuditChangeSettings(const v1::ChangeSettingsRequest& request, AuditDetails&
 
 void ReportBalancer(Call& call, v1::ReportRequest& request) {
   // A balancer's client has the balancer's address, and could take its place in the list.
-  if (call.HasMetadata(etcd::kClientKey))
+  if (call.HasMetadata(kClientKey))
     return call.Fail(absl::PermissionDeniedError("synod: a balancer must report to a node itself"));
 
   const auto record = [&](SharedBalancerState& state, const kv::ReadView& view) -> absl::Status {
@@ -142,7 +143,8 @@ void ReportBalancer(Call& call, v1::ReportRequest& request) {
         !CheckAudience(call, view.auth(), Audience::kManagers).ok())
       return NotAManagerError();
     ASSIGN_OR_RETURN(kv::BalancerRecordsRequest command,
-                     state.PlanReport(request, call.connection().host(), call.authorizer().admitted_principal().user));
+                     state.PlanReport(request, call.connection().host(),
+                                      call.authorizer().admitted_principal().user));
     WriteRecords(call, std::move(command), [&](uint64_t version, kv::Revision revision) {
       v1::ReportResponse response;
       response.set_id(BalancerIdOf(request.secret()));

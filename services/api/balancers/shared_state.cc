@@ -203,7 +203,8 @@ absl::StatusOr<kv::BalancerRecordsRequest> SharedBalancerState::PlanChange(
 }
 
 absl::StatusOr<kv::BalancerRecordsRequest> SharedBalancerState::PlanReport(
-    const cluster::v1::ReportRequest& request, const std::string& host, const std::string& user) const {
+    const cluster::v1::ReportRequest& request, const std::string& host,
+    const std::string& user) const {
   const std::string id = BalancerIdOf(request.secret());
   const std::string record_name = absl::StrCat(kReportRecordPrefix, id);
   if (!request.has_report()) return kv::BalancerRecordsRequest{.records = {{record_name, ""}}};
@@ -219,13 +220,14 @@ absl::StatusOr<kv::BalancerRecordsRequest> SharedBalancerState::PlanReport(
   ASSIGN_OR_RETURN(std::vector<BalancerReport> reports, ReadReports());
   std::erase_if(reports, [&](const BalancerReport& other) {
     if (other.id() == id) return true;
-    const bool is_replaced =
-        request.replaces_predecessor() && other.name() == own.name() && other.host() == host && other.user() == user;
+    const bool is_replaced = request.replaces_predecessor() && other.name() == own.name() &&
+                             other.host() == host && other.user() == user;
     if (!is_replaced && !HasExpired(other)) return false;
     command.records.push_back({absl::StrCat(kReportRecordPrefix, other.id()), ""});
     return true;
   });
-  if (std::cmp_greater_equal(std::ranges::count(reports, user, &BalancerReport::user), kMaxBalancers)) {
+  if (std::cmp_greater_equal(std::ranges::count(reports, user, &BalancerReport::user),
+                             kMaxBalancers)) {
     return absl::OutOfRangeError(absl::StrCat("synod: the cluster already lists ", kMaxBalancers,
                                               " balancers; see 'synodctl lb status'"));
   }

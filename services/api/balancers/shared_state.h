@@ -50,7 +50,8 @@ class SharedBalancerState {
   absl::StatusOr<kv::BalancerRecordsRequest> PlanChange(
       const cluster::v1::ChangeSettingsRequest& request, const std::string& author);
   absl::StatusOr<kv::BalancerRecordsRequest> PlanReport(const cluster::v1::ReportRequest& request,
-                                                        const std::string& host, const std::string& user) const;
+                                                        const std::string& host,
+                                                        const std::string& user) const;
 
  private:
   SharedBalancerState(const kv::ReadView* view, absl::Time now) : view_(*view), now_(now) {}

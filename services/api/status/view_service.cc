@@ -8,6 +8,7 @@
 #include "common/base/escaping.h"
 #include "common/base/sha256.h"
 #include "common/base/version.h"
+#include "common/grpc/grpc_headers.h"
 #include "common/http/server/server_connection.h"
 #include "services/api/balancers/shared_state.h"
 #include "services/api/call/environment.h"
@@ -187,7 +188,7 @@ void ViewService::NoteIfUnconfirmed(const Stream& stream, const StreamState& str
                                     const wire::View& view) const {
   constexpr size_t kMaxNameBytes = 300;
   const absl::string_view name = stream.Metadata(etcd::kBalancerNameKey).substr(0, kMaxNameBytes);
-  if ((name.empty() && !stream_state.balancer_url) || !stream.Metadata(etcd::kClientKey).empty()) return;
+  if ((name.empty() && !stream_state.balancer_url) || !stream.Metadata(kClientKey).empty()) return;
 
   const bool lacks_credentials = view.has_restriction() && !view.restriction().starting();
   if (!name.empty() && !lacks_credentials) return environment_.balancers.RemoveUnconfirmed(&stream);

@@ -332,8 +332,9 @@ TEST_F(RouteOptionsTest, NoSpellingOfPathEvadesAllowList) {
   const RouteTable routes = Parse(R"([{"allow": [], "name": [
       {"service": "S", "method": "Get"}, {"service": "etcdserverpb.KV", "method": "Put"}]}])")
                                 .value();
-  for (const char* path : {"/S/Get", "/s/get", "S/Get", "//S/Get", "/S/Get/", "/S/Get?a", "/S/%47et",
-                           "/T/../S/Get", "/S/./Get", "/S/Get;a", "", "/v3/kv/put", "//v3/kv/put"})
+  for (const char* path :
+       {"/S/Get", "/s/get", "S/Get", "//S/Get", "/S/Get/", "/S/Get?a", "/S/%47et", "/T/../S/Get",
+        "/S/./Get", "/S/Get;a", "", "/v3/kv/put", "//v3/kv/put"})
     EXPECT_FALSE(Admits(routes, path, {"a"})) << path;
   EXPECT_TRUE(Admits(routes, "/S/Other", {}));
   EXPECT_TRUE(Admits(routes, "/v3/kv/range", {}));
