@@ -76,6 +76,11 @@ absl::Status StoreConnection::Connect(const StoreCallOptions& options) {
 
 absl::Status StoreConnection::CallAsUser(const StoreCallOptions& options, Send send) {
   RETURN_IF_ERROR(Connect(options));
+  // A first attempt without the login would leave a denial in the audit log.
+  if (options.needs_quorum && view_->auth_enabled && !access_.user.empty() && token_.empty() &&
+      login_time_ == MonotonicTime::InfinitePast() && absl::IsUnavailable(LogIn()))
+    return login_status_;
+
   const absl::Status status = CallOnce(options, send);
   // etcd reports a missing or outdated token as InvalidArgument.
   const bool lacks_token = absl::IsUnauthenticated(status) || absl::IsInvalidArgument(status);

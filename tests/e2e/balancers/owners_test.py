@@ -261,8 +261,7 @@ class ExclusiveTest(FrontDoorTest):
                         moves += 1
                 for room, stream in streams:
                     self.assertEqual(stream.cancel(), stream.replica == owners[room])
-                print(f"overlap: {self.longest_overlap(start):.3f} s; "
-                      f"streams had moved after {time.monotonic() - start:.3f} s")
+                print(f"two replicas got one room for {self.longest_overlap(start):.3f} s")
         self.assertGreater(moves, 0)
 
     def test_no_other_replica_stands_in(self):

@@ -19,7 +19,8 @@ class SharedSettingsTest(FrontDoorTest):
         self.a, self.b, self.c = (replica.address for replica in self.replicas)
         for replica in self.replicas:
             self.register("app", replica)
-        self.apply({"app": {"backends": "etcd:///s/app", "policy": "round_robin"}})
+        self.apply({"app": {"backends": "etcd:///s/app", "policy": "round_robin",
+                            "slow-start": "0s"}})
         self.await_backends("app", self.replicas)
 
     def policies(self):

@@ -3,6 +3,7 @@
 
     stored_routes_test.py BUILD_DIR [UNITTEST_ARGUMENT...]
 """
+import json
 import pathlib
 import shutil
 import unittest
@@ -41,7 +42,7 @@ class StoredRoutesTest(FrontDoorTest):
         self.assertEqual(self.readiness(), {200})
 
         path = self.write_routes({"app": {"backends": self.b}})
-        self.assertRegex(self.lb("apply", path, "--dry-run"), f"(?m)^-.*{self.a}.*\n[+].*{self.b}")
+        self.assertRegex(self.lb("apply", path, "--dry-run"), f"- .*{self.a}.*\n *[+] .*{self.b}")
         self.assertEqual(self.reached(), {self.a})
         self.assertIn("updated 3 of 3", self.lb("apply", path, door=1))
         self.add_door()
@@ -57,7 +58,8 @@ class StoredRoutesTest(FrontDoorTest):
     def test_rejected_file_changes_nothing(self):
         pool = {"backends": self.b}
         self.apply({"app": {"backends": self.a}})
-        self.doors[0].flags.append('--tls-profiles={"own": {}}')
+        self.doors[0].flags.append("--tls-profiles=" + json.dumps(
+            {"own": {"backend-trusted-ca-file": f"{self.tls}/ca.crt"}}))
         self.start_door(self.doors[0])
         for pools, routes, message in [
                 ({"app": pool | {"polcy": "random"}}, None, "polcy"),
