@@ -69,7 +69,7 @@ class StoredRoutesTest(FrontDoorTest):
                  "belongs to Synod's API"),
                 ({"app": pool}, [{"headers": {"a": "b"}, "pool": "app", "allow": ["x"]}],
                  "route with headers"),
-                ({"app": pool}, [{"pool": "app", "allow": ["x" * 1000] * 1100}], "limit"),
+                ({"app": pool}, [{"pool": "app", "allow": ["x" * 1000] * 1100}], "1 MiB"),
                 ({"app": pool | {"tls-profile": "own"}}, None, "rejects the routes")]:
             result = self.run_synodctl(f"--admin=http://{self.doors[0].admin_grpc_address}",
                                        "lb", "apply", self.write_routes(pools, routes))

@@ -26,7 +26,7 @@ TEST(ClusterVersionTest, RulesOfReleasedVersionsDoNotChange) {
               FieldsAre(13u, 64u << 10, 320, 128u, FieldsAre(128, 128u, 512u, 16, 32), 1 << 19,
                         1 << 20, 64u << 20, 64, 16u << 20, 4096u, 1024u,
                         FieldsAre(1 << 19, 1 << 13, 256, 1024, 96u, 2u << 20, 64 << 20, 256), false,
-                        false));
+                        false, false));
 }
 
 TEST(ClusterVersionTest, EveryVersionHasItsOwnStateFormat) {
