@@ -24,7 +24,8 @@ _CONFIG = ROOT / "tests/lint"
 _TOOLS = ROOT / "build/lint"
 _BASE_COMMIT = "2be31b42"
 _PREVIOUS_RELEASE = "40f2766b"
-_PACKAGES = {"ruff": ["ruff==0.17.8"], "mypy": ["mypy==2.5.0"],
+_PACKAGES = {"ruff": ["ruff==0.17.8"],
+             "mypy": ["mypy==2.5.0", "types-grpcio==1.86.1.20261226"],
              "eslint": ["eslint@10.17.0", "@eslint/js@10.0.1", "globals@17.16.0"]}
 
 
