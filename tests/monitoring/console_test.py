@@ -263,9 +263,19 @@ class ConsoleTest(PageTestCase):
         self.browser.emulate()
         self.browser.click("#pools [data-key=canary]")
         self.expect("#pools [aria-current=true]", "^canary")
-        self.choose_policy("random")
+        self.browser.click("[data-action=policy]")
+        position = self.state()["policies"].index("random") + 1
+        self.browser.click(f"dialog option:nth-child({position})")
+        self.browser.click("#dialog-apply")
+        self.expect("#dialog-error", "log in as a user with the root role")
+        self.browser.type("#dialog-user", "root")
+        self.browser.type("#dialog-password", "secret")
+        self.apply("Policy set to random")
         self.expect("#topology", "random policy")
         self.assertEqual(self.state()["policy"], "performance")
+        self.browser.open(self.url)
+        self.expect("#balancers-panel",
+                    f"{balancer.client_address} current .* Stored: policy random in pool canary")
 
     def test_backend_has_no_share_as_soon_as_its_state_changes(self):
         self.start(["n1", "n2", "n3"], "--console-controls", "--policy=round_robin",
