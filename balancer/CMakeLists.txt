@@ -55,6 +55,7 @@ synod_library(control
     admin/metrics.cc admin/route_report.cc admin/state.cc admin/status_handlers.cc
     admin/balancer_list.cc admin/override_edits.cc admin/routes_update.cc admin/settings_editor.cc
     admin/traffic_history.cc
+    config/admin_trust.cc
     config/options.cc config/pool_options.cc config/route_options.cc config/stored_routes.cc
     pool_set.cc running_config.cc
   DEPS synod::balancer synod::grpc_credentials synod::stubs

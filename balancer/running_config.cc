@@ -3,6 +3,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "balancer/config/admin_trust.h"
 #include "common/base/status_macros.h"
 
 namespace synod::balancer {
@@ -56,6 +57,11 @@ absl::Status RunningConfig::CheckRoutes(const std::string& text) {
 void RunningConfig::ApplyOverrides(const cluster::v1::SharedSettings& settings) {
   const absl::MutexLock lock(&mutex_);
   pools_.SetOverrides(settings);
+}
+
+bool RunningConfig::TrustsAdminCertificates() {
+  const absl::MutexLock lock(&mutex_);
+  return AdmitsOnlyOperators(own_);
 }
 
 void RunningConfig::WithPools(absl::FunctionRef<void(PoolSet&)> use) {

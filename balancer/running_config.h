@@ -43,6 +43,7 @@ class RunningConfig final : public SettingsTarget {
   // SettingsTarget implementation.
   std::shared_ptr<const Control> store() const override { return pools_.store(); }
   bool uses_stored_routes() const override { return uses_stored_routes_; }
+  bool TrustsAdminCertificates() override;
   void ApplyOverrides(const cluster::v1::SharedSettings& settings) override;
   absl::Status ApplyRoutes(const std::string& text) override;
   absl::Status CheckRoutes(const std::string& text) override;

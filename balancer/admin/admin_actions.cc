@@ -326,11 +326,12 @@ AdminActions::Result AdminActions::ForgetBalancer(const AdminCaller& caller,
 AdminActions::Result AdminActions::ApplyRoutes(const AdminCaller& caller,
                                                const v1::ApplyRoutesRequest& request) const {
   SettingsEditor editor(follower_, &caller, clock_);
-  absl::Status status = RequireSharing(editor);
+  const absl::Status status = RequireSharing(editor);
   // Validation connects to the backends in the text, so the login must be checked first.
-  if (status.ok()) status = editor.GetRoutes(/*version=*/std::nullopt).status();
+  const auto current = status.ok() ? editor.GetRoutes(/*version=*/std::nullopt) : status;
   const absl::StatusOr<v1::BalancerList> balancers =
-      status.ok() ? UpdateRoutes(editor, follower_->target(), request) : status;
+      current.ok() ? UpdateRoutes(editor, follower_->target(), request, *current)
+                   : current.status();
 
   AuditRecord::Details details = {{"base_version", absl::StrCat(request.base_version())}};
   if (request.dry_run()) details.emplace_back("dry_run", "true");

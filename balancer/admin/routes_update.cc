@@ -55,9 +55,15 @@ void WithdrawProposal(SettingsEditor& editor, uint64_t proposal) {
 }  // namespace
 
 absl::StatusOr<v1::BalancerList> UpdateRoutes(SettingsEditor& editor, SettingsTarget& own,
-                                              const v1::ApplyRoutesRequest& request) {
+                                              const v1::ApplyRoutesRequest& request,
+                                              const cluster::v1::GetRoutesResponse& current) {
   if (const absl::Status status = own.CheckRoutes(request.text()); !status.ok())
-    return absl::InvalidArgumentError(status.message());
+    return absl::InvalidArgumentError(absl::StrCat("invalid routes: ", status.message()));
+
+  // Another version with the same text would leave a rollback with nothing to undo.
+  const auto& history = current.history().entries();
+  const bool is_unchanged = !history.empty() && request.text() == current.text() &&
+                            history.rbegin()->version() == request.base_version();
 
   const auto propose = [&request](const SharedSnapshot& snapshot, ChangeSettingsRequest& change) {
     change.set_proposal(request.text());
@@ -76,10 +82,12 @@ absl::StatusOr<v1::BalancerList> UpdateRoutes(SettingsEditor& editor, SettingsTa
   RETURN_IF_ERROR(CheckBaseVersion(validated, request.base_version()));
   RETURN_IF_ERROR(CheckProposalIsCurrent(validated, proposal));
   if (const absl::Status objection = FindObjection(validated, proposal);
-      !objection.ok() || request.dry_run()) {
+      !objection.ok() || request.dry_run() || is_unchanged) {
     WithdrawProposal(editor, proposal);
     RETURN_IF_ERROR(objection);
-    return DescribeBalancers(validated, {.settings_version = proposal});
+    Expectation expected{.settings_version = proposal};
+    if (!request.dry_run()) expected.routes_version = request.base_version();
+    return DescribeBalancers(validated, expected);
   }
 
   const auto commit = [&request](const SharedSnapshot& snapshot, ChangeSettingsRequest& change) {

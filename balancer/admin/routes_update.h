@@ -12,9 +12,11 @@
 
 namespace synod::balancer {
 
-// Fails like ApplyRoutes in admin.proto. Precondition: the editor has no local reason.
+// Fails like ApplyRoutes in admin.proto. `current` has the newest routes. Precondition: the editor
+// has no local reason.
 absl::StatusOr<v1::BalancerList> UpdateRoutes(SettingsEditor& editor, SettingsTarget& own,
-                                              const v1::ApplyRoutesRequest& request);
+                                              const v1::ApplyRoutesRequest& request,
+                                              const cluster::v1::GetRoutesResponse& current);
 
 }  // namespace synod::balancer
 

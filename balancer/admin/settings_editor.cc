@@ -24,7 +24,7 @@ constexpr absl::Duration kEditorPollInterval = absl::Milliseconds(40);
 
 constexpr char kLoginAdvice[] =
     "log in as a user with the root role (synodctl --user), or use a client certificate that the "
-    "admin port verifies";
+    "admin port lists in --admin-cert-allowed-cn";
 
 // etcd's API reports a missing login and a wrong password as InvalidArgument.
 bool IsLoginError(const absl::Status& status) {
@@ -37,12 +37,14 @@ SettingsEditor::SettingsEditor(SettingsFollower* follower, const AdminCaller* ca
                                const Clock* clock)
     : follower_(*follower), caller_(*caller), clock_(clock), store_(follower->target().store()) {
   if (store_ == nullptr) return;
+  has_operator_certificate_ =
+      !caller_.certificate.empty() && follower_.target().TrustsAdminCertificates();
   BackendAccess access = store_->access();
   as_balancer_.emplace(access, StoreConnection::Metadata(), /*canceler=*/nullptr, clock_);
   as_balancer_->set_token(follower_.token());
 
   StoreConnection::Metadata metadata;
-  if (caller_.certificate.empty() || !caller_.user.empty() || !caller_.token.empty()) {
+  if (!has_operator_certificate_ || !caller_.user.empty() || !caller_.token.empty()) {
     access.user = caller_.user;
     access.password = caller_.password;
     metadata[etcd::kForwardedKey] = "1";  // The node must ignore the balancer's certificate.
@@ -84,7 +86,7 @@ std::optional<std::string> SettingsEditor::FindLocalReason() {
 }
 
 absl::Status SettingsEditor::CheckOperator() {
-  if (store_ == nullptr || !caller_.certificate.empty()) return absl::OkStatus();
+  if (store_ == nullptr || has_operator_certificate_) return absl::OkStatus();
   // Until a node has responded, only the configuration can show that the cluster has users.
   const std::shared_ptr<const View> view = store_->view();
   if (view->cluster_uuid.empty() ? store_->access().user.empty() : !view->auth_enabled)
@@ -105,7 +107,7 @@ absl::Status SettingsEditor::CheckOperator() {
   if (!absl::IsUnavailable(status)) return Explain(status);
   return absl::UnavailableError(
       absl::StrCat("no node can check the login (", status.message(),
-                   "); use a client certificate that the admin port verifies, or edit the "
+                   "); use a certificate in --admin-cert-allowed-cn, or edit the "
                    "balancer's configuration file"));
 }
 

@@ -79,6 +79,7 @@ class SettingsEditor {
   const std::shared_ptr<const Control> store_;  // May be null, and then the connections are unset.
   std::optional<StoreConnection> as_operator_;
   std::optional<StoreConnection> as_balancer_;
+  bool has_operator_certificate_ = false;
   bool lists_as_operator_ = false;
 };
 

@@ -411,11 +411,12 @@ void AddPoolFlags(Flags& flags, PoolFlagValues* values) {
   flags.Add("backend-authority=HOST", &values->backend_authority,
             "Value of :authority in calls and health checks, for backends behind an ingress "
             "(default: the client's value)");
-  flags.Add("backend-user=NAME:PASSWORD", &values->backend_user,
-            "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
-            "The user needs no permissions, except to read a registry. "
-            "With the role synod-balancer, calls can move after their tokens have expired. "
-            "Not required if the nodes list the balancer in --trusted-balancer-cn");
+  flags.Add(
+      "backend-user=NAME:PASSWORD", &values->backend_user,
+      "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
+      "The user needs no permissions, except to read a registry. "
+      "With the role synod-balancer, calls can move after their tokens have expired. "
+      "Without a registry, not required if the nodes list the balancer in --trusted-balancer-cn");
 
   AddRoutingFlags(flags, values);
   AddHealthCheckFlags(flags, values);

@@ -30,6 +30,8 @@ class SettingsTarget {
 
   virtual std::shared_ptr<const Control> store() const = 0;  // Null if there is no Synod cluster.
   virtual bool uses_stored_routes() const = 0;
+  // Returns true if any certificate that the admin port accepts is an operator's.
+  virtual bool TrustsAdminCertificates() = 0;
 
   // These two methods return once all workers obey. After an error, the previous routes stay.
   virtual void ApplyOverrides(const cluster::v1::SharedSettings& settings) = 0;

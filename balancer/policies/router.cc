@@ -202,7 +202,7 @@ void Router::PickOwner(const Attempt& attempt, MonotonicTime now, Route& route) 
   const std::string cause =
       has_expired ? "the balancer has not read the store within the TTL of the registrations; "
                     "check its connection to the store"
-      : owner != nullptr ? "its only replica is " + DescribeBackend(*owner, attempt)
+      : owner != nullptr ? "the call's owner is " + DescribeBackend(*owner, attempt)
       : ownership.is_elected
           ? "the election has no winner with a valid registration; check the candidates"
           : "all replicas are drained, or none is registered";

@@ -45,6 +45,7 @@ class StoredRoutesTest(FrontDoorTest):
         self.assertRegex(self.lb("apply", path, "--dry-run"), f"- .*{self.a}.*\n *[+] .*{self.b}")
         self.assertEqual(self.reached(), {self.a})
         self.assertIn("updated 3 of 3", self.lb("apply", path, door=1))
+        self.assertIn("stored as version 2", self.lb("apply", path))
         self.add_door()
         self.assertEqual(self.reached(), {self.b})
         self.assertEqual(self.lb("history", "2"), pathlib.Path(path).read_text())
@@ -128,6 +129,31 @@ class StoredRoutesTest(FrontDoorTest):
         self.assertEqual(self.reached(path=RESERVE), {self.a})
         self.assertEqual(self.reached(path=RESERVE, canary="1"), {self.b})
         self.assertEqual(self.reached(caller="orders-canary"), {self.a})
+
+    def test_only_a_certificate_that_is_meant_for_operators_replaces_a_login(self):
+        def apply_as(name):
+            return self.run_synodctl(
+                f"--admin=https://{door.admin_grpc_address}", f"--cert={self.tls}/{name}.crt",
+                f"--key={self.tls}/{name}.key", "lb", "apply", path, user=None)
+
+        def restart(*flags):
+            door.flags += flags
+            door.restart()
+            wait_for("the admin port", lambda: "cannot connect" not in apply_as("guest").stdout
+                     or "cannot connect" not in apply_as("server").stdout)
+
+        door = self.doors[0]
+        path = self.write_routes({"app": {"backends": "etcd:///s/app"}})
+        copy = shutil.copy(self.tls / "ca.crt", self.cluster.directory / "admin-ca.crt")
+        restart(f"--admin-cert-file={self.tls}/server.crt", f"--admin-trusted-ca-file={copy}",
+                f"--admin-key-file={self.tls}/server.key")
+        self.assertIn("log in as", apply_as("guest").stdout)
+        self.assertIn("no routes are stored", self.lb("history", door=1))
+
+        restart("--admin-cert-allowed-cn=server")
+        self.assertNotEqual(apply_as("guest").returncode, 0)
+        self.assertIn("pool app has no ready backend", apply_as("server").stdout)
+        self.assertIn("server via balancer", self.lb("history", door=1))
 
     def test_change_ends_the_streams_that_it_no_longer_allows(self):
         self.restrict()

@@ -1,5 +1,6 @@
 // The lb commands for the stored routes: apply, history and rollback.
 #include <CLI/CLI.hpp>
+#include <algorithm>
 #include <cstdint>
 #include <iostream>
 #include <memory>
@@ -40,6 +41,19 @@ uint64_t NewestVersion(const StoredRoutes& routes) {
   return routes.history().empty() ? 0 : routes.history().rbegin()->version();
 }
 
+// Valid routes may still lead nowhere, for example if the balancer cannot read a registry.
+void NoteEmptyPools(const AdminClient& client, std::ostream& notes) {
+  const auto first =
+      client.Call(&AdminClient::Admin::Stub::GetState, balancer::v1::GetStateRequest());
+  if (!first.ok()) return;
+  const auto note = [&notes](const balancer::v1::State& pool) {
+    if (std::ranges::contains(pool.backends(), "ready", &balancer::v1::Backend::state)) return;
+    notes << "pool " << pool.pool() << " has no ready backend; see 'synodctl lb status'\n";
+  };
+  note(*first);
+  std::ranges::for_each(first->other_pools(), note);
+}
+
 // The balancer stores `text` only if `current` is still the newest version, so the operator has
 // seen every change that it replaces.
 ExitCode ReplaceRoutes(const Session& session, const AdminClient& client,
@@ -66,7 +80,10 @@ ExitCode ReplaceRoutes(const Session& session, const AdminClient& client,
   notes << (arguments.dry_run
                 ? "the routes are valid, and were not stored\n"
                 : absl::StrCat("the routes are stored as version ", list.routes_version(), "\n"));
-  return ReportConfirmations(list, arguments.dry_run ? "asked" : "updated", notes);
+  const ExitCode exit_code =
+      ReportConfirmations(list, arguments.dry_run ? "asked" : "updated", notes);
+  if (!arguments.dry_run) NoteEmptyPools(client, notes);
+  return exit_code;
 }
 
 ExitCode ApplyRoutesFile(const Session& session, const RoutesArguments& arguments) {

@@ -114,10 +114,12 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
 struct ElectFlags {
   std::vector<std::string> arguments;  // The election name and an optional value to propose.
   bool listen = false;
+  int64_t ttl_seconds = kElectionTtlSeconds;
 };
 
 ExitCode Campaign(const Session& session, const ElectFlags& flags) {
-  const auto command = LongRunningCommand::Start(&session, kElectionTtlSeconds);
+  if (flags.ttl_seconds < 1) return Session::FailUsage("--ttl must be at least one second");
+  const auto command = LongRunningCommand::Start(&session, flags.ttl_seconds);
   if (!command.ok()) return Session::Fail(command.status());
   v3electionpb::CampaignRequest request;
   request.set_name(flags.arguments[0]);
@@ -199,6 +201,9 @@ void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Act
       "Election name, followed by the value to publish if elected (not needed with --listen)");
   elect->add_flag("-l,--listen", elect_flags->listen,
                   "Observe the election and print each new leader");
+  elect->add_option("--ttl", elect_flags->ttl_seconds, "TTL of the candidate's lease in seconds")
+      ->type_name("SECONDS")
+      ->capture_default_str();
   elect->callback([elect_flags, &action] {
     LongRunningCommand::BlockSignals();
     action = [elect_flags](const Session& session) { return Elect(session, *elect_flags); };

@@ -31,6 +31,7 @@ class UnsharedTarget final : public SettingsTarget {
  public:
   std::shared_ptr<const Control> store() const override { return nullptr; }
   bool uses_stored_routes() const override { return false; }
+  bool TrustsAdminCertificates() override { return false; }
   void ApplyOverrides(const cluster::v1::SharedSettings&) override {}
   absl::Status ApplyRoutes(const std::string&) override { return absl::OkStatus(); }
   absl::Status CheckRoutes(const std::string&) override { return absl::OkStatus(); }
