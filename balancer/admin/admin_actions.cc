@@ -386,7 +386,10 @@ absl::StatusOr<v1::BalancerList> AdminActions::GetDrain(const AdminCaller& calle
   }
   if (!is_local && snapshot.settings.version() < snapshot.own().applied_version())
     return absl::UnavailableError("the node that lists the balancers lags behind");
-  return DescribeBalancers(snapshot, {.settings_version = drain_version, .drained_backend = name});
+  v1::BalancerList list =
+      DescribeBalancers(snapshot, {.settings_version = drain_version, .drained_backend = name});
+  if (is_local) list.set_local_reason("the drain is local");
+  return list;
 }
 
 v1::BalancerList AdminActions::ListBalancers(const AdminCaller& caller) const {

@@ -45,7 +45,8 @@ uint32_t CountOpenCalls(const BalancerReport& report, const std::string& backend
 // Returns why the balancer does not meet the expectation, or an empty string.
 std::string FindShortfall(const BalancerReport& report, const Expectation& expected) {
   if (report.cannot_report()) {
-    return "cannot confirm changes; give it --backend-user or a client certificate, or upgrade it";
+    return "cannot confirm changes; give it --backend-user or a client certificate, upgrade it, or "
+           "see its log";
   }
 
   const absl::Duration age = absl::Milliseconds(report.age_ms());

@@ -195,9 +195,8 @@ absl::StatusOr<cluster::v1::SharedSettings> SettingsEditor::Change(Edit edit) {
 
 absl::StatusOr<SharedSnapshot> SettingsEditor::Await(uint64_t version, absl::Duration timeout,
                                                      IsDone is_done) {
-  // Waiting does not help a balancer that cannot report.
   const auto is_settled = [&](const BalancerReport& report) {
-    return report.cannot_report() || (report.applied_version() >= version && is_done(report));
+    return report.applied_version() >= version && is_done(report);
   };
   const MonotonicTime deadline = clock_->Monotonic() + timeout;
   while (true) {

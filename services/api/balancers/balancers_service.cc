@@ -89,8 +89,9 @@ void ListBalancers(Call& call, const v1::ListBalancersRequest&) {
     v1::ListBalancersResponse response;
     *response.mutable_settings() = state.settings();
     ASSIGN_OR_RETURN(auto reports, state.ListReports());
-    for (v1::BalancerReport& report : reports) *response.add_balancers() = std::move(report);
+    response.mutable_balancers()->Assign(reports.begin(), reports.end());
     for (const auto& [name, host] : call.environment().balancers.ListUnconfirmed()) {
+      if (std::ranges::contains(reports, name, &v1::BalancerReport::name)) continue;
       v1::BalancerReport& report = *response.add_balancers();
       report.set_name(name);
       report.set_host(host);

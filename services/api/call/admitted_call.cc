@@ -161,7 +161,9 @@ kv::Revision AdmittedCall::ReadRevision(const kv::ReadView& view) const {
 }
 
 size_t AdmittedCall::MaxDecodingOverhead() const {
-  if (method_ == Method::kTxn || method_ == Method::kMirror) return GrpcCall::MaxDecodingOverhead();
+  if (method_ == Method::kTxn || method_ == Method::kMirror || method_ == Method::kChangeSettings ||
+      method_ == Method::kReportBalancer)
+    return GrpcCall::MaxDecodingOverhead();
   return options().memory.Grow(kMaxNonTxnFields) * kFieldOverheadBytes;
 }
 

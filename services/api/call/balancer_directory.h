@@ -35,7 +35,8 @@ class BalancerDirectory {
   // `client_url`. Omits the balancers that have another scheme or are local to another machine.
   std::set<std::string> OtherUrls(const Balancer& caller, const Url& client_url) const;
 
-  // The balancers that cannot report which shared settings they have applied.
+  // The balancers that are serving, and must therefore have reported which shared settings they
+  // have applied.
   using NameAndHost = std::pair<std::string, std::string>;
   void AddUnconfirmed(const void* stream, NameAndHost balancer);
   void RemoveUnconfirmed(const void* stream);

@@ -187,11 +187,14 @@ void ViewService::UpdateDirectory(const Stream& stream, StreamState& stream_stat
 void ViewService::NoteIfUnconfirmed(const Stream& stream, const StreamState& stream_state,
                                     const wire::View& view) const {
   constexpr size_t kMaxNameBytes = 300;
+  constexpr absl::Duration kBalancerStartTime = absl::Seconds(10);
   const absl::string_view name = stream.Metadata(etcd::kBalancerNameKey).substr(0, kMaxNameBytes);
   if ((name.empty() && !stream_state.balancer_url) || !stream.Metadata(kClientKey).empty()) return;
 
   const bool lacks_credentials = view.has_restriction() && !view.restriction().starting();
-  if (!name.empty() && !lacks_credentials) return environment_.balancers.RemoveUnconfirmed(&stream);
+  const bool may_be_starting = backend_->Now() - stream_state.start_time < kBalancerStartTime;
+  if (!name.empty() && !lacks_credentials && may_be_starting)
+    return environment_.balancers.RemoveUnconfirmed(&stream);
   environment_.balancers.AddUnconfirmed(
       &stream,
       {EscapeForDisplay(name.empty() ? stream_state.balancer_url->ToString() : std::string(name)),
@@ -248,6 +251,7 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
     StreamState& stream_state = streams_[{stream->client_connection(), stream}];
     if (const auto url = ParseUrl(stream->Metadata(etcd::kBalancerUrlKey)); url.ok())
       stream_state.balancer_url = *url;
+    stream_state.start_time = backend_->Now();
     PublishTo(*stream, stream_state, Views(environment_));
     stream_state.host = stream->client_connection()->host();
     stream_state.interval = interval;

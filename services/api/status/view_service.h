@@ -69,6 +69,7 @@ class ViewService final
     std::string host;
     absl::Duration interval;       // Interval requested by the client.
     MonotonicTime next_send_time;  // Time of the next send, on the backend's clock.
+    MonotonicTime start_time;      // Likewise.
     // The version of the auth store when the caller's token was last checked, and the result of
     // that check.
     std::optional<AuthVersion> checked_auth_version;

@@ -65,6 +65,19 @@ class SharedSettingsTest(FrontDoorTest):
         self.apply({"app": {"backends": self.b}})
         self.assertEqual(self.reached([self.add_door()]), {self.b})
 
+    def test_balancers_with_many_pools_confirm_changes(self):
+        self.apply({f"p{i}": {"backends": "etcd:///s/" + ("none" if i else "app")}
+                    for i in range(300)})
+        self.assertIn("updated 3 of 3", self.lb("drain", self.a))
+
+    def test_names_a_balancer_that_cannot_log_in(self):
+        self.doors[2].stop()
+        self.doors[2].flags.append("--backend-user=balancer:wrong")
+        self.doors[2].start()
+        wait_for("the balancer", lambda: "cannot confirm" in self.lb("status"))
+        self.assertIn(f"{self.doors[2].client_address} cannot confirm",
+                      self.lb("policy", "random", code=UNCONFIRMED))
+
     def test_client_cannot_report_in_place_of_its_balancer(self):
         token = self.store("auth/authenticate", {"name": "app", "password": "secret"})["token"]
         door = self.doors[0]
@@ -115,7 +128,8 @@ class SharedSettingsTest(FrontDoorTest):
                                    "lb", "drain", self.a)
         self.assertNotEqual(result.returncode, 0)
         self.assertIn("--local", result.stdout)
-        self.assertIn("until the balancer restarts", self.lb("drain", self.a, "--local"))
+        self.assertRegex(self.lb("drain", self.a, "--local", "--wait"),
+                         "until the balancer restarts\n.* drain it on any others too")
         self.assertEqual(self.reached(self.doors[:1]), {self.b, self.c})
         self.assertEqual(self.reached(self.doors[1:]), {self.a, self.b, self.c})
 

@@ -218,9 +218,10 @@ balancer::v1::DrainRequest MakeDrainRequest(const LbArguments& arguments) {
   return request;
 }
 
-// Returns once none of the balancers that `client` knows has a call to the backend.
+// Returns once none of the balancers that `client` knows has a call to the backend. Sets `is_local`
+// if it knows only itself.
 absl::StatusOr<ExitCode> AwaitDrain(const AdminClient& client, const LbArguments& arguments,
-                                    MonotonicTime grace_end) {
+                                    MonotonicTime grace_end, bool& is_local) {
   const SystemClock clock;
   balancer::v1::DrainRequest request = MakeDrainRequest(arguments);
   MonotonicTime response_time = clock.Monotonic();
@@ -232,6 +233,7 @@ absl::StatusOr<ExitCode> AwaitDrain(const AdminClient& client, const LbArguments
     response_time = clock.Monotonic();
 
     const balancer::v1::BalancerList& list = *response;
+    is_local |= !list.local_reason().empty();
     if (const ExitCode exit_code = ReportShortfalls(list); exit_code != kOk) return exit_code;
     uint64_t open_calls = 0;
     for (const auto& balancer : list.balancers()) open_calls += balancer.open_calls();
@@ -254,13 +256,16 @@ ExitCode DrainBackend(const Session& session, const LbArguments& arguments) {
   if (drained != kOk || !arguments.waits) return drained;
 
   const MonotonicTime grace_end = SystemClock().Monotonic() + arguments.grace;
+  bool is_local = false;
   const ExitCode exit_code =
       ForEachBalancer(session, [&](const AdminEndpoint&, const AdminClient& client) {
-        return AwaitDrain(client, arguments, grace_end);
+        return AwaitDrain(client, arguments, grace_end, is_local);
       });
   if (exit_code == kOk)
     (session.json() ? std::cerr : std::cout)
-        << arguments.value << " has no open calls, and can be stopped\n";
+        << arguments.value
+        << (is_local ? " has no open calls from these balancers; drain it on any others too\n"
+                     : " has no open calls, and can be stopped\n");
   return exit_code;
 }
 
