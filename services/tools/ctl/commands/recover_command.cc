@@ -156,12 +156,12 @@ absl::Status RecoverToDataDir(const RecoverArguments& arguments, ResultPrinter& 
                             {"name", member.name},
                             {"data_dir", dir},
                             {"peer_urls", member.peer_urls}};
-  result.Add({{"new_cluster", new_cluster}},
-             absl::StrCat("Created cluster ", uuid.ToString(), " at revision ", revision,
-                          ". Start its only member with:\n  synod-node --name=",
-                          QuoteForShell(member.name), " --data-dir=", QuoteForShell(dir),
-                          " --initial-advertise-peer-urls=", QuoteForShell(member.peer_urls),
-                          " ...\n", kBalancerSettingsNote));
+  result.Add(
+      {{"new_cluster", new_cluster}},
+      absl::StrCat(kBalancerSettingsNote, "Created cluster ", uuid.ToString(), " at revision ",
+                   revision, ". Start its only member with:\n  synod-node --name=",
+                   QuoteForShell(member.name), " --data-dir=", QuoteForShell(dir),
+                   " --initial-advertise-peer-urls=", QuoteForShell(member.peer_urls), " ...\n"));
   return absl::OkStatus();
 }
 

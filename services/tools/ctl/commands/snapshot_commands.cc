@@ -437,9 +437,9 @@ absl::Status ImportSnapshot(SnapshotArguments& arguments, ResultPrinter& result)
   progress.Stop();
   const std::string node_flags = import.FormatMemberFlags();
   result.Add({{"data_dir", dir}, {"node_flags", node_flags}},
-             absl::StrCat("Restored into ", dir, "\nRestore all other members from the same file, ",
-                          "then start each member with:\n  synod-node ", node_flags, " ...\n",
-                          kBalancerSettingsNote));
+             absl::StrCat("Restored into ", dir, "\n", kBalancerSettingsNote,
+                          "Restore all other members from the same file, ",
+                          "then start each member with:\n  synod-node ", node_flags, " ...\n"));
   return absl::OkStatus();
 }
 
