@@ -7,7 +7,6 @@
 #include "balancer/config/route_options.h"
 #include "balancer/control/control_resources.h"
 #include "balancer/control/registry_watcher.h"
-#include "balancer/control/shared_overrides.h"
 #include "common/base/status_macros.h"
 #include "common/diagnosis/diagnose.h"
 #include "common/etcd/shard_map.h"

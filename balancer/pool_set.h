@@ -15,8 +15,8 @@
 #include "balancer/admin/route_report.h"
 #include "balancer/admin/state.h"
 #include "balancer/config/options.h"
+#include "balancer/control/shared_overrides.h"
 #include "common/tls/certificates.h"
-#include "synod/cluster/v1/balancers.pb.h"
 
 namespace synod::balancer {
 

@@ -238,8 +238,10 @@ TEST(SynodctlTest, ExplainsWrongPorts) {
   for (const std::string& address :
        {cluster.admin_address(), cluster.balancer_address(), cluster.node_address(1),
         cluster.peer_address(1), cluster.metrics_address(1)}) {
-    EXPECT_THAT(RunLine(cluster, "lb status --admin=" + address).error,
-                HasSubstr(address + " is not a balancer's gRPC admin port; set --admin"));
+    EXPECT_THAT(
+        RunLine(cluster, "lb status --admin=" + address).error,
+        HasSubstr(address +
+                  " is not a balancer's gRPC admin port, or runs an older release; set --admin"));
   }
   for (const std::string& address : {cluster.admin_address(), cluster.admin_grpc_address()}) {
     const testing::Command get = {{Program("synodctl"), "get", "k", "--endpoints", address}};

@@ -76,8 +76,10 @@ class PoolsTest : public ::testing::Test {
   }
 
   std::string RunLb(std::vector<std::string> arguments) {
+    const Credentials root = cluster_.endpoint().credentials;
     arguments.insert(arguments.begin(),
-                     {Program("synodctl"), "--admin=" + cluster_.admin_grpc_address(), "lb"});
+                     {Program("synodctl"), "--admin=" + cluster_.admin_grpc_address(),
+                      absl::StrCat("--user=", root.user, ":", root.password), "lb"});
     const testing::ProcessResult result = testing::RunToCompletion({arguments}, kTimeout);
     return result.output + result.error;
   }

@@ -17,7 +17,8 @@ class BalancerRecordsTest : public ::testing::Test {
   BalancerRecordsTest() { store_.Apply(RaiseClusterVersionRequest{ClusterVersion(3)}); }
 
   bool Change(const BalancerRecordsRequest& request) {
-    return std::get<BalancerRecordsResponse>(store_.Apply(request).response).is_applied;
+    return std::get<BalancerRecordsResponse>(store_.Apply(request, {.member = NodeId(1)}).response)
+        .is_applied;
   }
   std::string Read(absl::string_view name) {
     return ReadBalancerRecord(store_.machine().View()->versions(), name).value();
