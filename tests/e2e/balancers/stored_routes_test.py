@@ -89,7 +89,7 @@ class StoredRoutesTest(FrontDoorTest):
 
     def test_concurrent_operators_lose_no_change_silently(self):
         def apply(door):
-            path = self.write_routes({f"app{door}": {"backends": self.a}})
+            path = self.write_routes({f"app{door}-{newest}": {"backends": self.a}})
             return path, self.run_synodctl(
                 f"--admin=http://{self.doors[door].admin_grpc_address}", "lb", "apply", path)
 
