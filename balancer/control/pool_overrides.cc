@@ -41,10 +41,10 @@ Control::DrainProgress FindProgress(const std::string& name, const Drains& drain
 
 }  // namespace
 
-const Overrides& OverridesOf(const ControlOptions& options, const std::string& shard) {
+const Overrides& OverridesOf(const ControlOptions& options, absl::string_view shard) {
   static const auto& none = *new Overrides();
   if (!options.overrides) return none;
-  const auto found = options.overrides->find(shard);
+  const auto found = options.overrides->find(std::string(shard));
   return found == options.overrides->end() ? none : found->second;
 }
 

@@ -13,7 +13,7 @@
 namespace synod::balancer {
 
 // Returns the shared overrides of the pool itself, or of one of its shards.
-const Overrides& OverridesOf(const ControlOptions& options, const std::string& shard = "");
+const Overrides& OverridesOf(const ControlOptions& options, absl::string_view shard = "");
 
 // Returns the settings without any local change.
 Settings OverriddenSettings(const ControlOptions& options);
