@@ -48,10 +48,11 @@ int AwaitFollower(const Cluster& cluster) {
 }
 
 void SetDrained(const Cluster& cluster, int node, bool is_drained) {
-  const testing::ProcessResult result = testing::RunToCompletion(
-      {.argv = {Program("synodctl"), "lb", is_drained ? "drain" : "undrain",
-                cluster.node_address(node), "--admin=" + cluster.admin_grpc_address()}},
-      kRecoveryTimeout);
+  testing::Command command{{Program("synodctl"), "lb", is_drained ? "drain" : "undrain",
+                            cluster.node_address(node), "--admin=" + cluster.admin_grpc_address()}};
+  if (const Credentials root = cluster.endpoint().credentials; !root.user.empty())
+    command.argv.push_back("--user=" + root.user + ":" + root.password);
+  const testing::ProcessResult result = testing::RunToCompletion(command, kRecoveryTimeout);
   EXPECT_EQ(result.exit_code, 0) << result.error;
 }
 

@@ -358,6 +358,13 @@ func floods() (all []flood) {
 	add("RecordBackup", many, repeat(encode(1)))    // A valid revision.
 	add("TraceWrite", many, repeat(encode(10_000))) // The longest wait.
 
+	service = "synod.cluster.v1.Balancers"
+	for _, method := range []string{"GetSettings", "ListBalancers", "GetRoutes", "ChangeSettings"} {
+		add(method, many, repeat(""))
+	}
+	add("Report", many, repeat(encode("secret", encode("name"))))
+	add("CheckOperator", many, repeat(encode(workloadUser, "wrong")))
+
 	service = "synod.cluster.v1.Standby"
 	add("GetStandby", many, repeat(""))
 	add("GetPhase", many, repeat(""))
