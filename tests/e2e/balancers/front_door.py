@@ -1,6 +1,5 @@
 """Three nodes and three balancers with TLS and users, and replicas of a service behind them."""
 import contextlib
-import itertools
 import json
 import os
 import pathlib
@@ -153,7 +152,7 @@ class FrontDoorTest(unittest.TestCase):
         for node, link in zip(self.cluster.nodes, self.links, strict=True):
             self.addCleanup(link.close)
             node.flags = [f"--listen-client-urls=https://{node.client_address}",
-                          f"--advertise-client-urls=https://{link.address}",
+                          f"--advertise-client-urls=https://{link.address}", "--bcrypt-cost=4",
                           f"--cert-file={self.tls}/server.crt", f"--key-file={self.tls}/server.key"]
         self.start_nodes()
         self.create_users()
@@ -179,10 +178,9 @@ class FrontDoorTest(unittest.TestCase):
 
     def create_users(self):
         context = ssl.create_default_context(cafile=self.tls / "ca.crt")
-        self._stores = itertools.cycle([
-            Store(f"https://{node.client_address}", *ROOT_LOGIN.split(":"), context)
-            for node in self.cluster.nodes])
-        self._store = next(self._stores)
+        self._stores = [Store(f"https://{node.client_address}", *ROOT_LOGIN.split(":"), context)
+                        for node in self.cluster.nodes]
+        self._store_index = 0
         for command in (["user", "add", ROOT_LOGIN], ["user", "add", "balancer:secret"],
                         ["user", "add", "app:secret"], ["role", "add", "synod-balancer"],
                         ["role", "grant-permission", "synod-balancer", "read", "s/", "--prefix"],
@@ -226,10 +224,12 @@ class FrontDoorTest(unittest.TestCase):
 
     def store(self, method, request):
         """Calls the JSON gateway of a node as root. After an error, moves to the next node."""
+        index = self._store_index
         try:
-            return self._store.call(method, request)
+            return self._stores[index % len(self._stores)].call(method, request)
         except StoreError as error:
-            self._store = next(self._stores)
+            # Many threads may fail at once, which must not lead back to the same node.
+            self._store_index = max(self._store_index, index + 1)
             raise OSError(error) from error
 
     def write_routes(self, pools, routes=None):
