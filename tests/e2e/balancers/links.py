@@ -1,5 +1,6 @@
 """TCP relays that can cut single processes off from a server, without closing a connection."""
 import contextlib
+import functools
 import os
 import pathlib
 import socket
@@ -46,22 +47,29 @@ class Link:
                                  daemon=True).start()
 
     def _serve(self, client, peer):
-        gates = [process.link for process in self._clients if process.is_running()
-                 and owns_socket(process.pid, peer[1], split(self.address)[1])]
+        # Finding the owner is slow, so it happens only while a link is down.
+        @functools.cache
+        def belongs_to(process):
+            return owns_socket(process.pid, peer[1], split(self.address)[1])
+
+        def await_link():
+            for process in self._clients:
+                if not process.link.is_set() and belongs_to(process):
+                    process.link.wait()
+
         with client, contextlib.suppress(OSError), socket.create_connection(self._target) as server:
-            responses = threading.Thread(target=self._pump, args=(server, client, gates),
+            responses = threading.Thread(target=self._pump, args=(server, client, await_link),
                                          daemon=True)
             responses.start()
-            self._pump(client, server, gates)
+            self._pump(client, server, await_link)
             responses.join()
 
     @staticmethod
-    def _pump(source, sink, gates):
+    def _pump(source, sink, await_link):
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(1 << 16):
-                for gate in gates:
-                    gate.wait()
+                await_link()
                 sink.sendall(data)
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)

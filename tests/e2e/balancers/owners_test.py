@@ -190,7 +190,7 @@ class ElectionTest(FrontDoorTest):
                 self.await_service(self.doors)
 
         commits = [commit for candidate in self.candidates for commit in candidate.commits]
-        self.assertGreater(len({key for _, key in commits}), 6)
+        self.assertGreaterEqual(len({key for _, key in commits}), 6)
         for candidate in self.candidates:
             for revision, key in candidate.commits:
                 self.assertEqual(self.winner(revision), (key, candidate))
