@@ -140,8 +140,9 @@ class SynodctlJsonTest : public ::testing::Test {
     Check("lb reset");
     Check("lb forget", Check("lb status")["balancers"]["balancers"][0]["name"]);
     Check("lb apply", "/dev/stdin", "pools: {}");
+    Check("lb apply", "/dev/stdin", "pools: {} # Another text.");
     Check("lb rollback", "1");
-    EXPECT_EQ(Check("lb history")["history"].size(), 2);
+    EXPECT_EQ(Check("lb history")["history"].size(), 3);
   }
 
   void CheckShardCommands() {
