@@ -97,6 +97,12 @@ synod_sim_test(sim_schedule_late-view synod-sim --seed 765381155919 --coverage
   PROPERTIES PASS_REGULAR_EXPRESSION "[1-9][0-9]*  view arrived over a second after its node died"
     FAIL_REGULAR_EXPRESSION FAILED)
 
+# A transaction reads too many large values to return them inline.
+synod_sim_test(sim_deferred_read synod-sim --seed 904033078482)
+
+# A move resumes a watcher at a revision that a shard has used without the root.
+synod_sim_test(sim_watcher_moves_into_unordered_span synod-sim --sharded --seed 953169050085)
+
 # A snapshot must not replace the only good copy of a value while reads of that copy fail.
 synod_sim_test(sim_unreadable_last_copy synod-sim --seed 853438322053)
 

@@ -372,6 +372,8 @@ class Node final : private cluster::PeerClient {
   void OnApplied();
   // Returns true if damage may have cost `result` its response on this replica only.
   bool IsResponseLost(const kv::Result& result) const;
+  // Completes the response of a write. Returns false if one of its reads fails.
+  bool RunDeferredReads(group::ProposeOutcome& outcome) const;
   // Reports a renewal to the lease checker, and returns `result` with its TTL set to zero. If the
   // renewal was forwarded, the forwarding node later calls this method again with the returned
   // result. The zero TTL keeps the checker from counting the renewal twice.

@@ -1,7 +1,9 @@
 // Client request handling for the simulated node. The IsInjected() branches are deliberate bugs
 // that verify that the simulator's checks catch them (see "Injected bugs" in
 // docs/internals/testing.md).
+#include <algorithm>
 #include <utility>
+#include <variant>
 
 #include "services/store/kv/check_values.h"
 #include "services/store/kv/command/command.h"
@@ -9,6 +11,39 @@
 #include "tests/sim/node/node.h"
 
 namespace synod::sim {
+namespace {
+
+// Replaces the deferred reads of a response with their results, as api::KvResponse does. Each
+// method returns false if a read fails.
+struct DeferredReadRunner {
+  bool operator()(kv::RangeResponse& response) const {
+    if (response.deferred == nullptr) return true;
+    kv::ReadResult<kv::RangeResponse> result = view.Range(*response.deferred);
+    if (result) response = *std::move(result);
+    return result.has_value();
+  }
+  bool operator()(kv::PutResponse& response) const {
+    kv::RangeResponse read{.deferred = response.deferred};
+    if (!(*this)(read)) return false;
+    if (!read.kvs.empty()) response.prev_kv = std::move(read.kvs.front());
+    return true;
+  }
+  bool operator()(kv::DeleteRangeResponse& response) const {
+    kv::RangeResponse read{.kvs = std::move(response.prev_kvs), .deferred = response.deferred};
+    if (!(*this)(read)) return false;
+    response.prev_kvs = std::move(read.kvs);
+    return true;
+  }
+  bool operator()(kv::TxnResponse& response) const {
+    return std::ranges::all_of(response.responses,
+                               [this](auto& operation) { return std::visit(*this, operation); });
+  }
+  bool operator()(auto& /*response*/) const { return true; }
+
+  const kv::ReadView& view;
+};
+
+}  // namespace
 
 Outcome OutcomeOf(group::Failure failure) {
   switch (failure) {
@@ -26,6 +61,15 @@ Outcome OutcomeOf(group::Failure failure) {
 bool Node::IsResponseLost(const kv::Result& result) const {
   return options_.expects_damage && (result.error == kv::Error::kResponseUnreadable ||
                                      result.error == kv::Error::kResponseNotStored);
+}
+
+// A duplicate has no view of its own, and may find its revision compacted.
+bool Node::RunDeferredReads(group::ProposeOutcome& outcome) const {
+  kv::Result& result = outcome.result;
+  if (!result.has_deferred_reads && !result.is_duplicate) return true;
+  const std::shared_ptr<const kv::ReadView> view =
+      result.view != nullptr ? std::move(result.view) : state().machine->View();
+  return std::visit(DeferredReadRunner{*view}, result.response);
 }
 
 paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
@@ -72,7 +116,7 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
         if (outcome.result.error == kv::Error::kRequestIdTooOld && !in_session) {
           world_.coverage.Hit(CoveragePoint::kEvictedRequestIdRejected);
         }
-        if (IsResponseLost(outcome.result)) {
+        if (IsResponseLost(outcome.result) || !RunDeferredReads(outcome)) {
           world_.coverage.Hit(CoveragePoint::kResponseLost);
           return done({Outcome::kAmbiguous, {}, group::Failure::kTimeout});
         }

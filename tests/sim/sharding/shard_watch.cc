@@ -37,8 +37,8 @@ std::vector<Message> ParseFrames(const std::string& bytes) {
 class ShardWatch::NodeStream final : public watch::Stream,
                                      public std::enable_shared_from_this<NodeStream> {
  public:
-  NodeStream(ShardedWorld& world, Shard& shard, Node& node)
-      : world_(world), shard_(shard), node_(node), boot_id_(node.boot_id()) {}
+  NodeStream(ShardedWorld& world, Shard& shard, Node& node, StartRevisions* restarts)
+      : world_(world), shard_(shard), node_(node), restarts_(*restarts), boot_id_(node.boot_id()) {}
 
   void Admit(const HeaderList& headers) {
     is_multiplexed_ = headers.Get(etcd::kWatchRedirectsKey) == etcd::kMultiplexedWatch;
@@ -107,6 +107,7 @@ class ShardWatch::NodeStream final : public watch::Stream,
     const etcdserverpb::WatchCreateRequest& create = request.create_request();
     const bool is_resumed =
         is_multiplexed_ ? etcd::IsMarkedAsRestored(request) : watchers_to_restore_-- > 0;
+    if (is_resumed) restarts_[create.watch_id()] = create.start_revision();
     const auto result = hub.Create(this,
                                    {.id = create.watch_id(),
                                     .key = create.key(),
@@ -205,6 +206,7 @@ class ShardWatch::NodeStream final : public watch::Stream,
   ShardedWorld& world_;
   Shard& shard_;
   Node& node_;
+  StartRevisions& restarts_;
   const uint64_t boot_id_;
   State state_ = State::kAwaitingAdmission;
   bool is_multiplexed_ = false;
@@ -219,6 +221,7 @@ void ShardWatch::Start() {
 }
 
 void ShardWatch::Open() {
+  restarts_.clear();
   for (const auto& [shard, stream] : backends_) Disconnect(shard);
   backends_.clear();
   unconfirmed_watchers_.clear();
@@ -277,7 +280,8 @@ void ShardWatch::Connect(const std::string& shard) {
   if (node == nullptr) return;
   HeaderList headers;
   if (map != nullptr) headers.Add(etcd::kMapVersionKey, Concat(map->version()));
-  NodeStream& stream = *(backends_[shard] = std::make_shared<NodeStream>(world_, target, *node));
+  NodeStream& stream =
+      *(backends_[shard] = std::make_shared<NodeStream>(world_, target, *node, &restarts_));
   stream.requests_in_transit =
       multiplexer_ ? multiplexer_->Restart(shard, headers) : plain_stream_->Restart(headers);
   stream.Admit(headers);
@@ -406,9 +410,10 @@ void ShardWatch::CheckCancellation(const Watcher& watcher, const WatchResponse& 
                                                              world_.history.compact_revision() + 1);
   const bool spans_shards =
       MaySpanShards(watcher.keys) && !etcd::ParseWatchRedirect(response.cancel_reason());
+  const kv::Revision start = std::max(watcher.next_revision, restarts_[response.watch_id()]);
   const bool is_unordered =
       std::ranges::any_of(world_.checker.map().unordered(), [&](const auto& span) {
-        return span.first() < watcher.next_revision && span.last() < response.compact_revision();
+        return span.first() < start && span.last() < response.compact_revision();
       });
   if (watcher.is_canceling || is_compacted || spans_shards || is_unordered) return;
   world_.verdict.Fail(Concat("W7: a watcher of ", DescribeKeys(watcher.keys), " at revision ",

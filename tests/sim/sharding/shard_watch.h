@@ -33,6 +33,7 @@ class ShardWatch {
 
  private:
   class NodeStream;
+  using StartRevisions = std::map<int64_t, kv::Revision>;  // Keyed by the ID of the watcher.
   struct Watcher {
     KeyMask keys;
     kv::Revision next_revision = 0;
@@ -70,6 +71,9 @@ class ShardWatch {
   std::optional<MonotonicTime> retry_time_;
   // The open backend streams, by shard. Null while no node is connected.
   std::map<std::string, std::shared_ptr<NodeStream>> backends_;
+  // Where the balancer has last resumed each watcher. A redirect advances a watcher without a
+  // response to the client.
+  StartRevisions restarts_;
 
   std::deque<Watcher> unconfirmed_watchers_;
   std::map<int64_t, Watcher> watchers_;
