@@ -28,12 +28,15 @@ class SharedBytes {
   bool empty() const { return view_.empty(); }
   size_t allocated_bytes() const { return buffer_ == nullptr ? 0 : buffer_->capacity(); }
 
-  // Precondition for both methods: n <= size().
+  bool SharesBufferWith(const SharedBytes& other) const { return buffer_ == other.buffer_; }
+
+  // Precondition for these methods: n <= size().
   SharedBytes Prefix(size_t n) const {
     SharedBytes prefix = *this;
-    prefix.view_.remove_suffix(size() - n);
+    prefix.Truncate(n);
     return prefix;
   }
+  void Truncate(size_t n) { view_.remove_suffix(size() - n); }
   void RemovePrefix(size_t n) { view_.remove_prefix(n); }
 
  private:

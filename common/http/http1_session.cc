@@ -15,7 +15,6 @@
 namespace synod {
 namespace {
 
-constexpr size_t kHttp1ReadBytes = 64 << 10;
 // Limits on buffered response bytes and on the size of one chunk.
 constexpr size_t kMaxHttp1OutputBytes = 128 << 10;
 constexpr size_t kChunkBytes = 32 << 10;
@@ -47,8 +46,8 @@ void Http1Session::Start(absl::string_view initial_bytes) {
 // --- requests ------------------------------------------------------------------------------------
 
 void Http1Session::ReadSome() {
-  static thread_local std::vector<char> buffer(kHttp1ReadBytes);
-  const IoResult result = transport_->Read(absl::MakeSpan(buffer));
+  const absl::Span<char> buffer = loop_->read_buffer().Next();
+  const IoResult result = transport_->Read(buffer);
   if (result.kind == IoResult::kClosed) return CloseConnection(result.error, /*by_peer=*/true);
   if (result.kind == IoResult::kWouldBlock || lingering_) return;
   input_.append(buffer.data(), result.bytes);

@@ -16,7 +16,6 @@
 namespace synod {
 namespace {
 
-constexpr size_t kReadBytes = 64 << 10;
 constexpr int kMaxReadsPerIteration = 4;  // Keeps one connection from starving the others.
 
 // A stream that has received less than this needs no WINDOW_UPDATE.
@@ -152,9 +151,9 @@ struct Http2Session::Callbacks {
     Http2Stream* stream = self->Find(frame->hd.stream_id);
     if (stream == nullptr) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     // The memory of a stream is charged to its client only until it is sent, so `output_` shares it
-    // only if it is about to be written. TLS needs contiguous bytes.
-    const bool may_share = !self->write_blocked_ && !self->transport_->uses_tls();
-    if (!may_share || stream->body.is_retaining()) {
+    // only if it is about to be written.
+    const bool may_share = !self->write_blocked_;
+    if (!may_share || stream->body.copies_when_sending()) {
       // Growing frame by frame would copy a large body a second time. Small frames indicate a small
       // flow-control window, so they reserve little.
       self->output_.Reserve(
@@ -472,9 +471,9 @@ void Http2Session::Open() {
 void Http2Session::ReadSome() {
   if (resume_timer_) return;
   decompressed_bytes_ = 0;
-  static thread_local std::vector<char> buffer(kReadBytes);  // Only event loops allocate it.
   for (int i = 0; i < kMaxReadsPerIteration; ++i) {
-    const IoResult result = transport_->Read(absl::MakeSpan(buffer));
+    const absl::Span<char> buffer = loop_->read_buffer().Next();
+    const IoResult result = transport_->Read(buffer);
     if (result.kind == IoResult::kWouldBlock) break;
     if (result.kind == IoResult::kClosed) return End(result.error, /*by_peer=*/true);
     last_read_time_ = loop_->now();
@@ -499,7 +498,7 @@ void Http2Session::ReadSome() {
       headers_start_time_ = loop_->now();
     if (field_limiter_.is_flooded()) return RejectInput("too many small CONTINUATION frames");
     if (!Receive(bytes)) return;
-    if (result.bytes < buffer.size()) break;
+    if (!result.may_have_more) break;
   }
   ScheduleFlush();
 }

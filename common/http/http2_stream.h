@@ -26,6 +26,7 @@ class OutgoingBody {
  public:
   void Append(absl::string_view bytes) { bytes_.Append(bytes); }
   void Append(std::string&& bytes) { bytes_.Append(std::move(bytes)); }
+  void Append(SharedBytes bytes) { bytes_.Append(std::move(bytes)); }
   void Append(ByteQueue&& bytes) { bytes_.Append(std::move(bytes)); }
   void Reserve(size_t n) { bytes_.Reserve(n); }
   // Marks the end of the body. `trailers` may be empty.
@@ -54,12 +55,15 @@ class OutgoingBody {
   // keep a much larger buffer alive. Precondition: n <= unsent_size().
   void Send(size_t n, ByteQueue& out, bool may_share) {
     if (retaining_) {
-      out.Append(unsent_bytes().substr(0, n));
+      bytes_.ShareWith(sent_bytes_, n, out);
+      if (!may_share) out.Unshare();
       return MarkSent(n);
     }
     can_rewind_ = can_rewind_ && n == 0;
     may_share ? bytes_.MoveTo(n, out) : bytes_.CopyTo(n, out);
   }
+
+  bool copies_when_sending() const { return retaining_ && !bytes_.has_slices(); }
 
   bool is_retaining() const { return retaining_; }
   void StartRetaining() { retaining_ = true; }

@@ -30,9 +30,9 @@ void ByteQueue::Append(std::string&& bytes) {
   consumed_bytes_ = 0;
 }
 
-void ByteQueue::Append(const SharedBytes& bytes) {
+void ByteQueue::Append(SharedBytes bytes) {
   if (bytes.size() < kMinSliceBytes) return Append(bytes.view());
-  AppendSlice(bytes);
+  AppendSlice(std::move(bytes));
 }
 
 void ByteQueue::Append(ByteQueue&& other) {
@@ -43,8 +43,9 @@ void ByteQueue::Append(ByteQueue&& other) {
 
 void ByteQueue::AppendSlice(SharedBytes bytes) {
   const size_t preceding_bytes = buffered_bytes() - slices_.preceding_bytes;
+  if (!has_slices() || !bytes.SharesBufferWith(slices_.list.back().bytes))
+    slices_.allocated_bytes += bytes.allocated_bytes();
   slices_.bytes += bytes.size();
-  slices_.allocated_bytes += bytes.allocated_bytes();
   slices_.preceding_bytes += preceding_bytes;
   slices_.list.push_back({preceding_bytes, std::move(bytes)});
 }
@@ -115,7 +116,8 @@ void ByteQueue::ConsumeFromFirstSlice(size_t n) {
   bytes.RemovePrefix(n);
   slices_.bytes -= n;
   if (!bytes.empty()) return;
-  slices_.allocated_bytes -= bytes.allocated_bytes();
+  if (!has_slices() || !bytes.SharesBufferWith(slices_.list[slices_.first + 1].bytes))
+    slices_.allocated_bytes -= bytes.allocated_bytes();
   bytes = {};
 
   // Erasing half of the list at a time keeps the cost per slice constant.
@@ -153,6 +155,42 @@ void ByteQueue::MoveTo(size_t n, ByteQueue& out) {
     n -= count;
     Consume(count);
   }
+}
+
+void ByteQueue::ShareWith(size_t offset, size_t n, ByteQueue& out) const {
+  if (!has_slices()) return out.Append(buffered().substr(offset, n));
+
+  // Search backward, because a sender keeps much more data before its position than after it.
+  size_t index = slices_.list.size();
+  size_t buffer_position = slices_.preceding_bytes;
+  size_t position = slices_.preceding_bytes + slices_.bytes;
+  while (position > offset) {
+    const Slice& slice = slices_.list[--index];
+    buffer_position -= slice.preceding_bytes;
+    position -= slice.preceding_bytes + slice.bytes.size();
+  }
+
+  // Returns the offset and the size of the wanted part of the next piece.
+  const size_t end = offset + n;
+  const auto advance = [&](size_t piece_bytes) {
+    const size_t start = std::exchange(position, position + piece_bytes);
+    const size_t from = std::clamp(offset, start, position);
+    return std::pair(from - start, std::clamp(end, start, position) - from);
+  };
+  absl::string_view rest = buffered().substr(buffer_position);
+  for (; index < slices_.list.size() && position < end; ++index) {
+    const Slice& slice = slices_.list[index];
+    const auto [buffer_offset, buffer_bytes] = advance(slice.preceding_bytes);
+    out.Append(rest.substr(buffer_offset, buffer_bytes));
+    rest.remove_prefix(slice.preceding_bytes);
+
+    const auto [slice_offset, slice_bytes] = advance(slice.bytes.size());
+    SharedBytes part = slice.bytes.Prefix(slice_offset + slice_bytes);
+    part.RemovePrefix(slice_offset);
+    out.Append(std::move(part));
+  }
+  const auto [buffer_offset, buffer_bytes] = advance(rest.size());
+  out.Append(rest.substr(buffer_offset, buffer_bytes));
 }
 
 // Grows the buffer manually, because std::string's geometric growth could double the memory use

@@ -39,7 +39,7 @@ class ByteQueue {
   size_t size() const { return buffered_bytes() + slices_.bytes; }
   bool empty() const { return size() == 0; }
 
-  // Includes the whole buffer of each slice.
+  // Includes the whole buffer of each slice. Consecutive slices of one buffer count it once.
   size_t allocated_bytes() const { return buffer_.capacity() + slices_.allocated_bytes; }
   // Frees the unused memory if it is more than half of the queue's size.
   void Compact();
@@ -65,7 +65,7 @@ class ByteQueue {
   // These overloads avoid the copy if the bytes are large. They also take over the memory of a
   // small argument if the queue is empty. Its whole capacity then counts toward the peak size.
   void Append(std::string&& bytes);
-  void Append(const SharedBytes& bytes);
+  void Append(SharedBytes bytes);
   void Append(ByteQueue&& other);
 
   // Precondition for these methods: n <= size().
@@ -75,6 +75,9 @@ class ByteQueue {
   // Moves the first `n` bytes to the end of `out`. MoveTo() shares the memory of large pieces.
   void CopyTo(size_t n, ByteQueue& out);
   void MoveTo(size_t n, ByteQueue& out);
+  // Appends the `n` bytes at `offset` to `out`, and shares the memory of large pieces. The time
+  // grows with the number of pieces after `offset`. Precondition: offset + n <= size().
+  void ShareWith(size_t offset, size_t n, ByteQueue& out) const;
 
  private:
   struct Slice {

@@ -25,6 +25,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/clock.h"
+#include "common/net/read_buffer.h"
 
 namespace synod {
 
@@ -53,6 +54,7 @@ class EventLoop {
 
   // Returns the time at the start of the current iteration.
   MonotonicTime now() const { return now_; }
+  ReadBuffer& read_buffer() { return read_buffer_; }
 
   // Registers `fd` in level-triggered mode until Remove() is called. The caller retains ownership
   // of `fd`.
@@ -91,6 +93,7 @@ class EventLoop {
   int epoll_fd_;
   int wake_fd_;
   MonotonicTime now_;
+  ReadBuffer read_buffer_;
   uint64_t next_timer_sequence_ = 0;
   std::map<TimerId, std::function<void()>> timers_;
   std::vector<Handler*> handlers_to_flush_;

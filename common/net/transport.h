@@ -8,28 +8,19 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 #include <string>
 
-#include "absl/strings/string_view.h"
 #include "absl/types/span.h"
 #include "common/net/byte_queue.h"
+#include "common/net/io_result.h"
+#include "common/net/tls_stream.h"
 #include "common/tls/tls_session.h"
 
 namespace synod {
 
-struct IoResult {
-  enum Kind { kOk, kWouldBlock, kClosed };
-  Kind kind = kOk;
-  size_t bytes = 0;        // At least 1 if kind is kOk.
-  std::string error = {};  // Human-readable reason if kind is kClosed.
-};
-
 class Transport {
  public:
-  // Minimum size of a buffer passed to Read(). A TLS record must be read in full, because epoll
-  // does not report data buffered in OpenSSL.
-  static constexpr size_t kMinReadBufferBytes = 16 << 10;
-
   // Takes ownership of `fd`. If `tls` is not null, it must be a session for `fd`.
   explicit Transport(int fd, TlsSession tls = nullptr);
   Transport(const Transport&) = delete;
@@ -45,10 +36,11 @@ class Transport {
   // Like PeerName(), but returns DescribeCertificate() (common/tls/peer_rules.h).
   std::string PeerIdentity() const;
 
+  // With TLS, these two methods require that Open() has succeeded. See TlsStream for their other
+  // preconditions.
   IoResult Read(absl::Span<char> buffer);
-  IoResult Write(absl::string_view bytes);
   // Writes a prefix of `queue`, which the caller must then consume.
-  IoResult Write(ByteQueue& queue);
+  IoResult Write(const ByteQueue& queue);
   // Half-closes the connection. The peer sees EOF after the data written so far. Reading remains
   // possible.
   void ShutdownWrite();
@@ -67,13 +59,12 @@ class Transport {
   OpenResult Open();
 
  private:
-  IoResult ReadTls(absl::Span<char> buffer);
-  IoResult ToTlsIoResult(int result);
   OpenResult Handshake();
   void RejectPlainHttp();
 
   const int fd_;
-  const TlsSession tls_;  // Null for plaintext connections.
+  const TlsSession tls_;                 // Null for plaintext connections.
+  std::optional<TlsStream> tls_stream_;  // Set after the handshake.
 };
 
 }  // namespace synod

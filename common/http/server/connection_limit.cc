@@ -36,10 +36,12 @@ std::string MakeHttp1Rejection(absl::string_view text) {
 
 // The write is not retried, because a new socket's send buffer has room for such a short message.
 void SendRejection(Transport& client, absl::string_view text) {
-  std::array<char, Transport::kMinReadBufferBytes> buffer;
+  std::array<char, 16 << 10> buffer;
   const absl::string_view initial_bytes(buffer.data(), client.Read(absl::MakeSpan(buffer)).bytes);
   const bool is_http1 = initial_bytes.size() >= 3 && !absl::StartsWith(initial_bytes, "PRI");
-  client.Write(is_http1 ? MakeHttp1Rejection(text) : MakeHttp2Rejection(text));
+  ByteQueue rejection;
+  rejection.Append(is_http1 ? MakeHttp1Rejection(text) : MakeHttp2Rejection(text));
+  client.Write(rejection);
 }
 
 }  // namespace

@@ -36,7 +36,14 @@ void AppendRandomly(Random& random, ModeledQueue& to) {
 
 void RemoveRandomly(Random& random, ModeledQueue& from, ModeledQueue& to) {
   size_t n = random.Below(from.expected.size() + 1);
-  const uint64_t operation = random.Below(5);
+  const uint64_t operation = random.Below(6);
+  if (operation == 5) {
+    const size_t offset = random.Below(from.expected.size() - n + 1);
+    ByteQueue part;
+    from.queue.ShareWith(offset, n, part);
+    ASSERT_TRUE(part.Flatten() == absl::string_view(from.expected).substr(offset, n));
+    return;
+  }
   if (operation == 0) from.queue.CopyTo(n, to.queue);
   if (operation == 1) from.queue.MoveTo(n, to.queue);
   if (operation == 2) {
