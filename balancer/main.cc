@@ -107,6 +107,7 @@ ProxyOptions AdminProxyOptions(const Options& options, ProxyOptions proxy,
   proxy.proxy_protocol_senders = {};
   proxy.role = ListenerRole::kControl;
   proxy.threads = 1;
+  proxy.tracer = nullptr;
   proxy.forward_client_names = false;
   proxy.has_evictable_calls = true;  // Slow calls must not lock out /metrics and /readyz.
   proxy.max_client_connections = HttpServerOptions().max_connections;
@@ -227,6 +228,7 @@ class Balancer {
       options.access_log =
           std::make_shared<AccessLog>(options_.access_log, &clock_, std::move(sink));
     }
+    ASSIGN_OR_RETURN(options.tracer, tracing::Tracer::Start(options_.tracing, &clock_, &log_));
     options.endpoints = std::make_shared<HttpEndpoints>(
         FilterClientPortHandlers(handlers),
         options_.pools.front().control.generic
@@ -256,9 +258,10 @@ class Balancer {
                      Proxy::Start(std::move(admin_port), pools_.admin_routing(), &clock_));
     pools_.Attach(proxy_.get(), admin_proxy_.get());
     follower_.Start();
+    const auto routing = [this] { return pools_.DescribeRouting(); };
     ASSIGN_OR_RETURN(admin_server_, AdminServer::Start({options_.admin_grpc_listen, admin_tls_,
                                                         options_.proxy.share_port},
-                                                       {actions, source, &log_, &clock_}));
+                                                       {actions, source, routing, &log_, &clock_}));
     LogEntry entry = log_.Info("serving");
     entry.With("listen", ReplacePort(options_.proxy.listen, proxy_->port()));
     if (!options_.proxy.service_listen.empty())

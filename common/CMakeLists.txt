@@ -25,11 +25,13 @@ synod_library(common
     log/log_outputs.cc log/logger.cc log/repeat_limiter.cc
     metrics/instruments.cc metrics/metrics_endpoint.cc
     net/address_ranges.cc net/byte_queue.cc net/dialer.cc net/event_loop.cc net/initial_cluster.cc
-    net/address_memory.cc net/liveness.cc net/socket.cc net/transport.cc net/url.cc
+    net/address_memory.cc net/liveness.cc net/read_buffer.cc net/socket.cc net/tls_stream.cc
+    net/transport.cc net/url.cc
     process/service_manager.cc process/signal_cleanup.cc process/stop_signals.cc
     thread/task_queue.cc thread/thread.cc thread/thread_worker.cc thread/work_pool.cc
     tls/certificates.cc tls/issuer.cc tls/peer_rules.cc tls/revocation_list.cc tls/spiffe.cc
     tls/tls_context.cc tls/tls_files.cc
+    tracing/exporter.cc tracing/sampler.cc tracing/span.cc tracing/tracing_options.cc
   DEPS
     synod::protos absl::flat_hash_map absl::flat_hash_set absl::function_ref absl::inlined_vector
     absl::span absl::status absl::statusor absl::strings absl::synchronization absl::time

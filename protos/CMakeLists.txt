@@ -37,7 +37,8 @@ set(messages_only
   synod/paxos/v1/peer
   synod/sharding/v1/map
   synod/sharding/v1/shard
-  synod/sharding/v1/state)
+  synod/sharding/v1/state
+  synod/tracing/v1/otlp)
 
 # Defines the library synod::NAME by running protoc with GENERATOR (cpp or grpc) on the given .proto
 # files. The names of the generated files end in SUFFIX.h and SUFFIX.cc.

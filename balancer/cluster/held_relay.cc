@@ -107,7 +107,7 @@ void HeldRelay::OnResponseData(absl::string_view bytes) {
   // Hold the response, so that the call can still be retried, until it is too large to hold.
   if (!call_.response_started() && call_.response_body().unsent_size() == 0)
     ReserveHeldResponse(bytes);
-  call_.response_body().Append(bytes);
+  call_.ForwardResponseData(bytes);
   const bool can_keep = call_.UpdateBuffers();
   if (!call_.response_started() &&
       (!can_keep || call_.response_body().unsent_size() > MaxHeldResponseBytes())) {

@@ -73,6 +73,7 @@ struct FlagValues {
   std::string audit_log_outputs;
   std::string access_log_outputs;
   AccessLogOptions access_log;
+  tracing::TracingFlags tracing;
   ServerTlsFlags client_tls{.prefix = ""};
   ServerTlsFlags admin_tls{.prefix = "admin-"};
 
@@ -351,6 +352,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.AddChoice("log-format", &values->log_format, {"text", "json"}, "Format of log lines");
   flags.Add("audit-log-outputs=FILES", &values->audit_log_outputs, kAuditLogOutputsHelp);
   AddAccessLogFlags(flags, values);
+  values->tracing.AddTo(flags);
   AddTlsFlags(flags, values);
 }
 
@@ -647,6 +649,12 @@ absl::StatusOr<Options> ParseOptions(int argc, const char* const* argv,
     if (file == nullptr || file->value.empty())
       return absl::InvalidArgumentError("--watch-config-file requires --config-file");
     options.watched_file = file->value;
+  }
+  if (action != FlagsOutcome::kExit) {
+    const tracing::Attributes resource = {{tracing::kServiceNameKey, "synod-balancer"},
+                                          {tracing::kInstanceIdKey, options.name}};
+    ASSIGN_OR_RETURN(options.tracing,
+                     values.tracing.Parse(ProcessEnvironment(), resource, options.warnings));
   }
   options.with_stored_routes = [values](const std::string& text) {
     return WithStoredRoutes(values, text);

@@ -16,6 +16,7 @@
 #include "common/log/logger.h"
 #include "common/net/url.h"
 #include "common/tls/tls_files.h"
+#include "common/tracing/tracing_options.h"
 
 namespace synod::balancer {
 
@@ -43,6 +44,7 @@ struct Options {
   LogOptions log;
   std::string access_log_outputs;  // Empty if the access log is disabled.
   AccessLogOptions access_log;
+  std::optional<tracing::TracingOptions> tracing;
   std::string audit_log_outputs;  // See common/log/log_outputs.h.
 
   std::vector<std::string> warnings;  // Settings that are valid but probably not intended.

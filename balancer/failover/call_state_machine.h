@@ -17,6 +17,7 @@
 #ifndef SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
 #define SYNOD_BALANCER_FAILOVER_CALL_STATE_MACHINE_H_
 
+#include <algorithm>
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -102,7 +103,12 @@ class CallStateMachine {
   S& AddStage(Args&&... args) {
     return AddStage(MakeStage<S>(std::forward<Args>(args)...));
   }
-  // The two halves of that, for a stage that an earlier one refers to.
+  template <class S, class... Args>
+  void AddFirstStage(Args&&... args) {
+    AddStage<S>(std::forward<Args>(args)...);
+    std::rotate(stages_.begin(), stages_.end() - 1, stages_.end());
+  }
+  // The two halves of AddStage(), for a stage that an earlier one refers to.
   template <class S, class... Args>
   StagePointer<S> MakeStage(Args&&... args) {
     static_assert(alignof(S) == alignof(Stage), "the stages are packed into one buffer");

@@ -23,6 +23,7 @@
 #include "common/http/header_list.h"
 #include "common/log/logger.h"
 #include "common/log/repeat_limiter.h"
+#include "common/tracing/span.h"
 
 namespace synod::balancer {
 
@@ -47,6 +48,10 @@ struct AttemptRecord {
   std::string result;
   absl::Duration start;  // Relative to the start of the call.
   absl::Duration duration;
+  // These fields are for the attempt's span.
+  std::string address = {};
+  std::optional<absl::StatusCode> code = {};
+  std::optional<tracing::SpanContext> span = {};  // Unset if the attempt was never sent.
 };
 
 // Returns the name of `code`, or else why the attempt has ended without a status.

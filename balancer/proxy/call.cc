@@ -39,9 +39,7 @@ Call::Call(Args&& args, const MethodTraits& traits, std::span<const RequestStage
   ++worker_.counters.total;
   ++worker_.counters.open;
   pool_.client_calls.push_back(this);
-  if (worker_.options.access_log == nullptr) return;
-  log_state_ = std::make_unique<LogState>();
-  backend_call_->AddStage<AttemptLogStage>(backend_call_, &log_state_->attempts);
+  if (worker_.options.access_log != nullptr) BeginRecord();
 }
 
 // A connection that is destroyed deletes the calls that have not ended.
@@ -61,7 +59,7 @@ void Call::SetRelay(std::unique_ptr<Relay> relay) {
 BackendCall& Call::AddBackendCall() {
   BackendCall& call = *more_backend_calls_.emplace_back(std::make_unique<BackendCall>(
       &pool_, client_connection_, backend_call_->traits(), backend_call_->start_time()));
-  if (log_state_ != nullptr) call.AddStage<AttemptLogStage>(&call, &log_state_->attempts);
+  if (record_ != nullptr) call.AddStage<RecordStage>(&call, record_.get());
   return call;
 }
 
@@ -76,7 +74,8 @@ void Call::OnHeaders(HeaderList&& received_headers, bool end_stream) {
   if (end_stream) request_end_time_ = worker_.loop.now();
   // The headers are stored first, because even a rejection is logged with its path and ID.
   HeaderList& headers = backend_call_->request_headers() = std::move(received_headers);
-  if (log_state_ != nullptr) AssignRequestId(headers, worker_.random);
+  if (worker_.options.access_log != nullptr) AssignRequestId(headers, worker_.random);
+  if (worker_.options.tracer != nullptr) BeginTrace(headers);
   caller_ = client_state_.IdentifyClient(headers);
 
   Request request{pool_,    client_state_, caller_,
@@ -136,7 +135,7 @@ void Call::OnEnd(HeaderList&& trailers) {
 
 void Call::ForwardRequestData(absl::string_view bytes, absl::FunctionRef<bool()> must_keep) {
   OutgoingBody& request = backend_call_->request_body();
-  request.Append(bytes);
+  AppendRequestData(bytes, *backend_call_);
   const bool can_keep =
       UpdateBuffers() && request.buffered_bytes() <= worker_.options.replay_buffer_bytes;
   if (!request.is_retaining() || (!can_keep && !must_keep())) {
@@ -191,7 +190,7 @@ void Call::StartResponse(const HeaderList& headers, bool end_stream) {
       RecordCompletion(code.value_or(DefaultStatusCode(is_grpc_)));
   }
   if (end_stream) body.End(HeaderList());
-  if (log_state_ == nullptr) {
+  if (worker_.options.access_log == nullptr) {
     client_session_->SubmitResponse(headers, this);
   } else {
     HeaderList identified = headers;
@@ -255,6 +254,18 @@ void Call::OnSendComplete() {
 }
 
 // --- Flow control and memory ---------------------------------------------------------------------
+
+// Large data passes by reference. A reference keeps a whole read buffer alive, and UpdateBuffers()
+// charges for all of it. So that this never causes a shortage, data is copied once a quarter of the
+// memory is in use. CheckStall() copies the data of a slow receiver.
+void Call::AppendReceived(absl::string_view bytes, bool is_flowing, OutgoingBody& out) {
+  if (bytes.size() >= ReadBuffer::kMinSharedBytes && is_flowing &&
+      client_connection_->free_memory_bytes() > worker_.options.buffer_memory_bytes / 4 * 3) {
+    if (std::optional<SharedBytes> shared = worker_.loop.read_buffer().Share(bytes))
+      return out.Append(*std::move(shared));
+  }
+  out.Append(bytes);
+}
 
 void Call::UpdateRequestWindow() {
   const size_t queued =
@@ -354,7 +365,7 @@ void Call::Fail(CallFailure failure) {
   if (shedding_) LogShedding();
   // RESOURCE_EXHAUSTED with a pushback invites a retry of a call that was never executed.
   if (shedding_ && may_have_executed()) failure = {.reason = std::move(failure.reason)};
-  if (log_state_ != nullptr) log_state_->error = failure.reason;
+  if (record_ != nullptr) record_->error = failure.reason;
   RecordCompletion(failure.code);
 
   using enum CallProgress;
@@ -439,7 +450,7 @@ void Call::Close() {
                                : absl::StatusCode::kCancelled);
   backend_call_->Cancel(timed_out ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
 
-  if (log_state_ != nullptr) WriteAccessLog();
+  if (record_ != nullptr) PublishRecord();
   if (timeout_timer_) worker_.loop.CancelTimer(*timeout_timer_);
   --worker_.counters.open;
 }
@@ -500,31 +511,51 @@ void Call::RecordCompletion(absl::StatusCode code) {
   (backend != nullptr ? backend->stats->completed : *pool.unrouted_calls)
       .Record(method, code, latency);
 
-  if (log_state_ == nullptr) return;
-  log_state_->code = code;
-  log_state_->end_time = worker_.loop.now();
-  log_state_->latency = latency.value_or(absl::ZeroDuration());
+  if (record_ == nullptr) return;
+  record_->code = code;
+  record_->end_time = worker_.loop.now();
+  record_->latency = latency.value_or(absl::ZeroDuration());
 }
 
-void Call::WriteAccessLog() {
-  AttemptLog& attempts = log_state_->attempts;
-  std::ranges::stable_sort(attempts.records, {}, &AttemptRecord::start);
+void Call::BeginRecord() {
+  if (record_ != nullptr) return;
+  record_ = std::make_unique<CallRecord>();
+  backend_call_->AddFirstStage<RecordStage>(backend_call_, record_.get());
+}
+
+// A call that is not traced keeps its headers, so its backend decides as it would without tracing.
+void Call::BeginTrace(HeaderList& headers) {
+  const std::optional<tracing::SpanContext> span = worker_.options.tracer->sampler.Sample(headers);
+  if (!span) return;
+  BeginRecord();
+  record_->span = span;
+  record_->NameAsParent(headers);
+}
+
+void Call::PublishRecord() {
+  HeaderList& headers = backend_call_->request_headers();
+  if (record_->span) record_->NameAsParent(headers);  // The log must not name the last attempt.
+  std::ranges::stable_sort(record_->attempts, {}, &AttemptRecord::start);
   const Backend* const backend = backend_call_->route().backend;
-  worker_.options.access_log->Record(
-      {.request_headers = backend_call_->request_headers(),
-       .code = log_state_->code,
-       .caller = client_state_.Describe(caller_),
-       .backend = backend != nullptr ? backend->name : absl::string_view(),
-       .pool = backend_call_->pool().view->pool,
-       .route = rule_->name,
-       .attempt_count = attempts.count,
-       .attempts = attempts.records,
-       .error = log_state_->error,
-       .duration = log_state_->end_time - backend_call_->start_time(),
-       .latency = log_state_->latency,
-       .request_bytes = received_bytes_,
-       .response_bytes = sent_bytes_ + body.unsent_size()},
-      worker_.random);
+  const AccessRecord call{.request_headers = headers,
+                          .code = record_->code,
+                          .caller = client_state_.Describe(caller_),
+                          .backend = backend != nullptr ? backend->name : absl::string_view(),
+                          .pool = backend_call_->pool().view->pool,
+                          .route = rule_->name,
+                          .attempt_count = record_->attempt_count,
+                          .attempts = record_->attempts,
+                          .error = record_->error,
+                          .duration = record_->end_time - backend_call_->start_time(),
+                          .latency = record_->latency,
+                          .request_bytes = received_bytes_,
+                          .response_bytes = sent_bytes_ + body.unsent_size()};
+
+  const ProxyOptions& options = worker_.options;
+  if (options.access_log != nullptr) options.access_log->Record(call, worker_.random);
+  if (!record_->span) return;
+  const absl::string_view path = method_ != nullptr ? method_->path : headers.Get(":path");
+  options.tracer->exporter.Export(record_->MakeSpans(call, path, backend_call_->start_time()));
 }
 
 bool Call::IsTimed(absl::StatusCode code) const {

@@ -25,8 +25,8 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/failover/message_counter.h"
-#include "balancer/proxy/attempt_log.h"
 #include "balancer/proxy/backend_call.h"
+#include "balancer/proxy/call_record.h"
 #include "balancer/proxy/client_state.h"
 #include "balancer/proxy/relay.h"
 #include "balancer/proxy/request_stages.h"
@@ -79,10 +79,18 @@ class Call final : public Exchange, private Http2Stream {
   // Passes the next bytes of the request to backend() unchanged. Keeps them for a retry while
   // the limits allow it, or regardless of them if `must_keep` returns true.
   void ForwardRequestData(absl::string_view bytes, absl::FunctionRef<bool()> must_keep);
+  // Only adds the bytes to the request body of `call`.
+  void AppendRequestData(absl::string_view bytes, BackendCall& call) {
+    AppendReceived(bytes, call.is_open(), call.request_body());
+  }
   void ForwardRequestEnd(HeaderList&& trailers);
 
   // Data may be added to response_body() before StartResponse(), and is held until then.
   OutgoingBody& response_body() { return body; }
+  // Adds the next bytes that backend() has received to response_body().
+  void ForwardResponseData(absl::string_view bytes) {
+    AppendReceived(bytes, response_started(), body);
+  }
   void StartResponse(const HeaderList& headers, bool end_stream);
   void EndResponse(HeaderList trailers);
   // Sends the data that has been added to response_body(), unless the response is being held.
@@ -153,6 +161,8 @@ class Call final : public Exchange, private Http2Stream {
     return backend_call_->may_have_executed() || response_started() || !more_backend_calls_.empty();
   }
 
+  // `is_flowing` is false while `out` is being held or has no receiver.
+  void AppendReceived(absl::string_view bytes, bool is_flowing, OutgoingBody& out);
   void UpdateRequestWindow();
   // Lets the backend send more. Returns the response bytes that occupy its flow-control window.
   size_t UpdateResponseWindow();
@@ -173,16 +183,9 @@ class Call final : public Exchange, private Http2Stream {
   void RecordCompletion(absl::StatusCode code);
   // Returns true if the duration of the call measures how fast the call was served.
   bool IsTimed(absl::StatusCode code) const;
-  void WriteAccessLog();
-
-  // What the access log needs. The line is written when all attempts have ended.
-  struct LogState {
-    AttemptLog attempts;
-    std::string error;
-    absl::StatusCode code = absl::StatusCode::kOk;
-    MonotonicTime end_time;
-    absl::Duration latency;
-  };
+  void BeginRecord();  // Does nothing if the call has a record.
+  void BeginTrace(HeaderList& headers);
+  void PublishRecord();  // Must follow the end of all attempts.
 
   // The environment of the call, which is fixed at construction.
   PoolContext& pool_;
@@ -195,7 +198,7 @@ class Call final : public Exchange, private Http2Stream {
   const std::shared_ptr<const RouteRule> rule_;
   const RouteLimits limits_;
   const std::span<const RequestStage> request_stages_;
-  std::unique_ptr<LogState> log_state_;  // Null without an access log.
+  std::unique_ptr<CallRecord> record_;  // Null unless the call is logged or traced.
   Caller caller_;
   size_t index_ = pool_.client_calls.size();  // The position in that list.
 

@@ -22,6 +22,7 @@
 #include "common/net/dialer.h"
 #include "common/net/socket.h"
 #include "common/tls/tls_context.h"
+#include "common/tracing/tracer.h"
 
 namespace synod::balancer {
 
@@ -58,6 +59,7 @@ struct ProxyOptions {
   std::shared_ptr<HttpEndpoints> endpoints = {};  // HTTP GET endpoints on the same port.
   int threads = 1;                                // At least 1.
   std::shared_ptr<AccessLog> access_log = nullptr;
+  std::shared_ptr<tracing::Tracer> tracer = nullptr;
   Logger* log = nullptr;  // Receives warnings, such as lost connections. May be null.
   // Only a proxy with the role kControl forwards calls to the admin service.
   ListenerRole role = ListenerRole::kClients;

@@ -54,7 +54,7 @@ void PlainRelay::OnResponseHeaders(HeaderList&& headers, bool end_stream) {
 
 void PlainRelay::OnResponseData(absl::string_view bytes) {
   if (!call_.CountResponseMessages(bytes)) return;
-  call_.response_body().Append(bytes);
+  call_.ForwardResponseData(bytes);
   call_.UpdateBuffers();
   call_.OnResponseBodyChanged();
 }

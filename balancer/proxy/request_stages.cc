@@ -47,12 +47,14 @@ std::optional<CallFailure> RequireGrpc(Request& request) {
 }
 
 std::optional<CallFailure> RequireHashKey(Request& request) {
-  const View& view = *request.pool.view;
-  if (!view.ownership || view.ownership->is_elected ||
-      !request.headers.Get(view.hash_metadata_key).empty())
+  return FindMissingHashKey(*request.pool.view, request.headers);
+}
+
+std::optional<CallFailure> FindMissingHashKey(const View& view, const HeaderList& headers) {
+  if (!view.ownership || view.ownership->is_elected || !headers.Get(view.hash_metadata_key).empty())
     return std::nullopt;
   // Any replica can describe the service, and tools such as grpcurl send no key for that.
-  const absl::string_view path = request.headers.Get(":path");
+  const absl::string_view path = headers.Get(":path");
   if (absl::StartsWith(path, "/grpc.reflection.") || absl::StartsWith(path, "/grpc.health."))
     return std::nullopt;
   return CallFailure{

@@ -59,6 +59,8 @@ std::optional<CallFailure> ChooseGenericRules(Request& request);
 // The work of CheckAccess(), for a call that is already open, or that has no stages.
 std::optional<CallFailure> FindDenial(const ProxyWorker& worker, ClientState& client,
                                       const HeaderList& headers);
+// The work of RequireHashKey(), for a call that is only being explained.
+std::optional<CallFailure> FindMissingHashKey(const View& view, const HeaderList& headers);
 // The work of DescribeCaller(), for a call that the balancer makes on behalf of `client`.
 void PrepareGenericRequest(const PoolContext& pool, ClientState& client, HeaderList& headers);
 

@@ -1,8 +1,7 @@
 #include "common/http/trace_context.h"
 
+#include <algorithm>
 #include <cstddef>
-
-#include "absl/strings/numbers.h"
 
 namespace synod {
 namespace {
@@ -10,7 +9,8 @@ namespace {
 constexpr size_t kTraceparentBytes = 55;  // VERSION-TRACE_ID-SPAN_ID-FLAGS
 
 bool IsLowerHex(absl::string_view text) {
-  return text.find_first_not_of("0123456789abcdef") == absl::string_view::npos;
+  return std::ranges::all_of(
+      text, [](char c) { return (c >= '0' && c <= '9') || (c >= 'a' && c <= 'f'); });
 }
 
 bool IsNonzeroId(absl::string_view id) {
@@ -35,15 +35,15 @@ std::optional<TraceContext> ParseTraceparent(absl::string_view value) {
   if (value.size() > kTraceparentBytes && (version == "00" || value[kTraceparentBytes] != '-')) {
     return std::nullopt;
   }
-  int bits;
-  return TraceContext{trace_id, span_id, absl::SimpleHexAtoi(flags, &bits) && (bits & 1) != 0};
+  const int bits = flags[1] >= 'a' ? flags[1] - 'a' + 10 : flags[1] - '0';
+  return TraceContext{trace_id, span_id, (bits & 1) != 0, (bits & 2) != 0};
 }
 
 std::optional<TraceContext> FindTraceContext(const HeaderList& headers) {
+  if (!headers.Has(kTraceparentKey) && !headers.Has(kGatewayTraceparentKey)) return std::nullopt;
   std::optional<absl::string_view> value;
   for (size_t i = 0; i < headers.size(); ++i) {
-    const absl::string_view name = headers.name(i);
-    if (name != "traceparent" && name != "grpc-metadata-traceparent") continue;
+    if (!IsTraceparent(headers.name(i))) continue;
     if (value) return std::nullopt;
     value = headers.value(i);
   }

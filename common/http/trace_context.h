@@ -1,5 +1,4 @@
-// Parses the traceparent header of W3C Trace Context. Synod creates no spans. It forwards the
-// header unchanged and writes the caller's IDs to its logs.
+// Parses the traceparent header of W3C Trace Context.
 //
 // Source: https://www.w3.org/TR/trace-context/, section 3.2.
 // Thread safety: the functions are thread-safe.
@@ -13,11 +12,19 @@
 
 namespace synod {
 
+inline constexpr char kTraceparentKey[] = "traceparent";
+inline constexpr char kGatewayTraceparentKey[] = "grpc-metadata-traceparent";
+
+inline bool IsTraceparent(absl::string_view name) {
+  return name == kTraceparentKey || name == kGatewayTraceparentKey;
+}
+
 // The IDs point into the parsed header.
 struct TraceContext {
   absl::string_view trace_id;  // 32 lowercase hexadecimal digits.
   absl::string_view span_id;   // The caller's span. 16 lowercase hexadecimal digits.
   bool sampled = false;        // The caller may be recording the trace.
+  bool has_random_id = false;  // The flag that Level 2 of the standard adds.
 };
 
 // Returns nullopt if `value` is invalid.

@@ -72,6 +72,7 @@ nav:
       - operating/recovery.md
       - operating/monitoring.md
       - repository/deploy/monitoring/README.md
+      - operating/tracing.md
       - operating/troubleshooting.md
       - operating/runbooks.md
       - operating/migrate.md

@@ -31,8 +31,8 @@ synod_library(api
     status/health_service.cc status/view_service.cc
     store/feed_calls.cc store/history_calls.cc store/load_report.cc store/load_service.cc
     store/store_query.cc store/store_reads.cc store/store_service.cc store/usage_call.cc
-    telemetry/load_sketch.cc telemetry/phases.cc telemetry/slow_request_log.cc
-    telemetry/write_trace.cc
+    telemetry/call_tracer.cc telemetry/load_sketch.cc telemetry/phases.cc
+    telemetry/slow_request_log.cc telemetry/write_trace.cc
     watch/change_waits.cc watch/large_revision.cc watch/watch_service.cc watch/watch_stream.cc
     wire/error_table.cc wire/etcd_codec.cc wire/placement_error.cc
   DEPS synod::common synod::etcd_snapshot synod::group synod::kv synod::protos synod::watch

@@ -12,6 +12,7 @@ synod_library(node
     config/etcd_flags.cc
     config/listeners.cc
     config/options.cc
+    config/tracing_flags.cc
     cluster_clock.cc condition_tracker.cc health_monitor.cc size_history.cc stall_handover.cc
     election_recorder.cc shard_monitor.cc
   DEPS

@@ -335,6 +335,8 @@ absl::Status Serve(const Process& process, Node& node) {
       std::bind_front(&HealthMonitor::AppendSizeHistory, &node.health());
   client_options.backups = {options.data_dir, node.disk_budget().backup_reserve_bytes()};
   client_options.logger = &process.log;
+  ASSIGN_OR_RETURN(client_options.tracer,
+                   tracing::Tracer::Start(options.tracing, &process.clock, &process.log));
   client_options.fetch_slot_times =
       std::bind_front(&PeerEndpoint::FetchSlotTimes, &node.peer_endpoint());
   client_options.load_sketch = node.peer_endpoint().load_sketch();

@@ -314,6 +314,7 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
   RecordLoad(*this, {.request_bytes = request_bytes_, .response_bytes = message.size()},
              has_begun() ? request_.get() : nullptr);
   if (is_audited()) WriteAuditRecord(status);
+  if (options().tracer != nullptr) RecordSpans(status);
 
   // A call may fail after one of its writes has been applied. In that case, the error must not
   // claim that the call had no effect.
@@ -341,6 +342,19 @@ RequestProgress Call::Progress() const {
           .write = writer_.progress(),
           .read_round = reader_.round(),
           .read_started = reader_.first_start_time()};
+}
+
+// The calls with which balancers keep themselves informed start no trace.
+void Call::RecordSpans(const absl::Status& status) {
+  const std::optional<tracing::SpanContext> span = options().tracer->sampler.Sample(
+      request_headers(), /*may_start_trace=*/static_cast<int>(method()) < kObservedMethodCount);
+  if (!span) return;
+  environment().call_tracer->Record({.span = *span,
+                                     .method = method(),
+                                     .code = status.code(),
+                                     .client_address = connection().host(),
+                                     .progress = Progress(),
+                                     .has_begun = has_begun()});
 }
 
 void Call::RecordLatency(const absl::Status& status, size_t response_bytes) {

@@ -239,6 +239,7 @@ class Call final : public AdmittedCall {
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
   void WriteAuditRecord(const absl::Status& status);
   void RecordLatency(const absl::Status& status, size_t response_bytes);
+  void RecordSpans(const absl::Status& status);
   void ReleaseResponseMemory();
   void AwaitResponseMemory();
 

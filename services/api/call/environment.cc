@@ -51,6 +51,8 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
   cluster = status.cluster;
   self = status.self;
   name = status.name;
+  if (options.tracer != nullptr)
+    call_tracer.emplace(&options.tracer->exporter, backend, options.fetch_slot_times);
 }
 
 // If a proxy forwarded the request, the certificate identifies the proxy rather than the client.

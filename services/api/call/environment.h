@@ -7,6 +7,7 @@
 
 #include <atomic>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "common/base/clock.h"
@@ -23,6 +24,7 @@
 #include "services/api/scheduling/large_reads.h"
 #include "services/api/scheduling/read_gate.h"
 #include "services/api/scheduling/write_scheduler.h"
+#include "services/api/telemetry/call_tracer.h"
 #include "services/api/telemetry/slow_request_log.h"
 #include "services/replication/interface/backend.h"
 #include "services/replication/interface/cluster_time.h"
@@ -61,6 +63,7 @@ struct CallEnvironment {
 
   SlowRequestLog slow_requests{options.slow_request_threshold, options.logger,
                                &backend->timeline()};
+  std::optional<CallTracer> call_tracer;  // Set if `options` has a tracer.
 
   MoveConflictDetector move_conflict_detector{[this] { return backend->Now(); }};
 

@@ -22,6 +22,7 @@
 #include "common/net/address_ranges.h"
 #include "common/tls/revocation_list.h"
 #include "common/tls/tls_context.h"
+#include "common/tracing/tracer.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/telemetry/call_observer.h"
@@ -170,7 +171,8 @@ struct ClientServerOptions {
   // A request that takes at least this long is logged (see slow_request_log.h). Applies only
   // to the calls that are reported to `observer`.
   absl::Duration slow_request_threshold = absl::InfiniteDuration();
-  // Used by TraceWrite. Required if the backend replicates to other members.
+  std::shared_ptr<tracing::Tracer> tracer;  // Null if tracing is off.
+  // Used by TraceWrite and by `tracer`. Required if the backend replicates to other members.
   SlotTimesFetcher fetch_slot_times;
 
   // Receives the traffic of all calls.

@@ -20,7 +20,6 @@ constexpr absl::string_view kNoDiscovery =
 constexpr absl::string_view kOnlyForDiscovery =
     "it applies only to discovery, which Synod does not use";
 constexpr absl::string_view kOnlyForProxy = "it applies only to etcd's v2 proxy";
-constexpr absl::string_view kNoTracing = "Synod does not export traces";
 constexpr absl::string_view kNoV2 = "Synod serves only the v3 API";
 constexpr absl::string_view kLogRetention =
     "the log is truncated automatically; see --max-log-bytes";
@@ -165,11 +164,11 @@ constexpr EtcdFlag kEtcdFlags[] = {
     {"warning-apply-duration", kImplemented, kSlowLog},
     {"warning-unary-request-duration", kImplemented, kSlowLog},
     {"enable-pprof", kNoEffect, "Synod is not a Go program; profile it with perf", "false"},
-    {"enable-distributed-tracing", kNoEffect, kNoTracing, "false"},
-    {"distributed-tracing-address", kNoEffect, kNoTracing},
-    {"distributed-tracing-instance-id", kNoEffect, kNoTracing},
-    {"distributed-tracing-sampling-rate", kNoEffect, kNoTracing},
-    {"distributed-tracing-service-name", kNoEffect, kNoTracing},
+    {"enable-distributed-tracing", kImplemented},
+    {"distributed-tracing-address", kImplemented},
+    {"distributed-tracing-instance-id", kImplemented},
+    {"distributed-tracing-sampling-rate", kImplemented},
+    {"distributed-tracing-service-name", kImplemented},
 
     // The v2 API.
     {"enable-v2", kNoEffect, kNoV2, "false"},

@@ -23,6 +23,7 @@
 #include "common/tls/tls_context.h"
 #include "services/node/config/etcd_flags.h"
 #include "services/node/config/flag_error.h"
+#include "services/node/config/tracing_flags.h"
 #include "services/node/datadir/file_names.h"
 #include "services/node/datadir/rocksdb_state_store.h"
 #include "services/storage/disk_budget.h"
@@ -91,6 +92,7 @@ struct RawOptions {
   std::string feature_gates;  // Parsed by CheckEtcdFlags().
   std::string metrics = "extensive";
   LogFlags log;
+  NodeTracingFlags tracing;
   ServerTlsFlags client_tls{.prefix = ""};
   ServerTlsFlags peer_tls{.prefix = "peer-"};
   std::string peer_client_certificate;
@@ -307,6 +309,7 @@ void DefineTlsFlags(Flags& flags, RawOptions& raw) {
 }
 
 void DefineMonitoringFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
+  raw.tracing.AddTo(flags);
   flags.BeginGroup("Logging and monitoring");
   raw.log.AddTo(flags);
   flags.Add("log-outputs=FILES", &options.log_outputs,
@@ -728,6 +731,9 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   options.slow_request_threshold = raw.log.SlowRequestThreshold(flags);
   options.extensive_metrics = raw.metrics == "extensive";
   errors.Add(ParseEtcdFlags(flags, options));
+  if (auto tracing = raw.tracing.Parse(environment, options.name, options.warnings);
+      errors.Add(tracing.status()))
+    options.tracing = *std::move(tracing);
   errors.Add(ParseStoppedRootUrls(raw, options));
   // A step is skipped if it needs the result of one that has failed.
   if (errors.Add(ParseListenerFlags(raw, options))) {

@@ -19,6 +19,7 @@
 #include "common/net/initial_cluster.h"
 #include "common/net/url.h"
 #include "common/tls/tls_files.h"
+#include "common/tracing/tracing_options.h"
 #include "services/api/auth/passwords.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/call/server_options.h"
@@ -168,6 +169,7 @@ struct NodeOptions {
 
   LogOptions log;
   absl::Duration slow_request_threshold = absl::InfiniteDuration();
+  std::optional<tracing::TracingOptions> tracing;
   std::string log_outputs = "stderr";  // See common/log/log_outputs.h.
   std::string audit_log_outputs;
   bool extensive_metrics = true;  // Whether to export the latency histograms of client calls.

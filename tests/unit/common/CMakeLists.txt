@@ -9,6 +9,7 @@ synod_test(common_test
     config/config_file_test.cc config/flags_test.cc log/log_test.cc tls/certificates_test.cc
     net/byte_queue_test.cc net/dialer_test.cc net/liveness_test.cc net/socket_test.cc net/url_test.cc
     process/stop_signals_test.cc thread/thread_test.cc tls/tls_context_test.cc
+    net/read_buffer_test.cc net/tls_stream_test.cc tracing/tracing_test.cc
   DEPS
     synod::common
     synod::test_support absl::synchronization OpenSSL::SSL)

@@ -1,6 +1,7 @@
 #include "services/replication/group/requests/timeline.h"
 
 #include <algorithm>
+#include <ranges>
 #include <variant>
 
 namespace synod::group {
@@ -66,6 +67,7 @@ void Timeline::AddSlot(SlotTimes times, const paxos::Value& value, paxos::Persis
   absl::MutexLock lock(&mutex_);
   if (index >= slots_.size()) slots_.resize(index + 1);
   slots_[index] = {std::move(times), own_commands, token};
+  newest_index_ = index;
 }
 
 void Timeline::OnPersisted(paxos::PersistToken token, MonotonicTime now) {
@@ -109,12 +111,15 @@ void Timeline::OnApplied(Slot first, Slot last, MonotonicTime start, MonotonicTi
 WriteTimes Timeline::FindWrite(uint64_t sequence) const {
   WriteTimes times;
   absl::MutexLock lock(&mutex_);
-  for (const ForwardEntry& forward : forwards_) {
+  // A command is usually looked up right after its completion, so both searches run backward.
+  for (const ForwardEntry& forward : std::views::reverse(forwards_)) {
     if (!forward.commands.Contains(sequence)) continue;
     times.forwarded = forward.time;
     times.forwarded_to = forward.leader;
+    break;
   }
-  for (const SlotEntry& entry : slots_) {
+  for (size_t age = 0; age < slots_.size() && !times.slot; ++age) {
+    const SlotEntry& entry = slots_[(newest_index_ + slots_.size() - age) % slots_.size()];
     if (entry.own_commands.Contains(sequence)) times.slot = entry.times;
   }
   return times;
@@ -130,8 +135,8 @@ std::optional<ReadTimes> Timeline::FindRead(uint64_t round) const {
   absl::MutexLock lock(&mutex_);
   if (rounds_.size() == kCapacity && round < rounds_.front().read.read_id) return std::nullopt;
   // If the core rejects a round, its reads move to a later round.
-  const auto confirmed = std::ranges::find_if(
-      rounds_, [round](const RoundEntry& entry) { return entry.read.read_id >= round; });
+  const auto confirmed = std::ranges::partition_point(
+      rounds_, [round](const RoundEntry& entry) { return entry.read.read_id < round; });
   if (confirmed == rounds_.end()) return ReadTimes();
   const SlotEntry* const entry = EntryOf(slots_, confirmed->read.slot);
   return ReadTimes{confirmed->time, entry == nullptr ? std::nullopt : entry->times.applied};

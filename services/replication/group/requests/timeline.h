@@ -1,5 +1,5 @@
 // Records when the recent slots and read rounds passed each stage of the pipeline. The slow-request
-// log and `synodctl paxos trace` look up a request here after it has completed.
+// log, the spans and `synodctl paxos trace` look up a request here after it has completed.
 //
 // Times are recorded per batch, so a request carries only a number: the sequence number of its
 // command, or its read round. All times are on this member's monotonic clock, and none of them
@@ -72,7 +72,7 @@ class Timeline {
   void OnChosenThrough(Slot slot, MonotonicTime now);
   void OnApplied(Slot first, Slot last, MonotonicTime start, MonotonicTime end);
 
-  // Looks up a command of this member. Takes linear time, so callers must limit their rate.
+  // Looks up a command of this member. May take linear time, so callers must limit their rate.
   WriteTimes FindWrite(uint64_t sequence) const;
   // Returns nullopt if the slot has not been logged or has been evicted.
   std::optional<SlotTimes> FindSlot(Slot slot) const;
@@ -113,6 +113,7 @@ class Timeline {
 
   mutable absl::Mutex mutex_;
   std::vector<SlotEntry> slots_ ABSL_GUARDED_BY(mutex_);  // Indexed by slot modulo kCapacity.
+  size_t newest_index_ ABSL_GUARDED_BY(mutex_) = 0;       // The entry that was added last.
   std::deque<ForwardEntry> forwards_ ABSL_GUARDED_BY(mutex_);
   std::deque<RoundEntry> rounds_ ABSL_GUARDED_BY(mutex_);
 };
