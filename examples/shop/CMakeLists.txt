@@ -10,7 +10,7 @@ target_include_directories(shop_stubs SYSTEM PUBLIC ${CMAKE_CURRENT_BINARY_DIR})
 target_link_libraries(shop_stubs PUBLIC gRPC::grpc++ protobuf::libprotobuf)
 
 synod_library(shop_replica
-  SOURCES registration.cc replica.cc store.cc
+  SOURCES registration.cc replica.cc store.cc tracing.cc
   DEPS shop_stubs synod::stubs gRPC::grpc++_reflection absl::strings absl::synchronization)
 synod_binary(shop-inventory SOURCES inventory.cc DEPS synod::shop_replica)
 synod_binary(shop-orders SOURCES orders.cc DEPS synod::shop_replica)

@@ -13,6 +13,7 @@
 #include "replica.h"
 #include "shop.grpc.pb.h"
 #include "store.h"
+#include "tracing.h"
 #include "validation.h"
 
 namespace shop {
@@ -24,15 +25,19 @@ class InventoryService final : public Inventory::Service {
 
   grpc::Status Restock(grpc::ServerContext* context, const StockChange* change,
                        Receipt* receipt) override {
+    const ServerSpan span(*context, "shop.Inventory/Restock");
     return ApplyOnce(*context, "shop/inventory/deliveries/", *change, /*sign=*/1, receipt);
   }
 
   grpc::Status Reserve(grpc::ServerContext* context, const StockChange* change,
                        Receipt* receipt) override {
+    const ServerSpan span(*context, "shop.Inventory/Reserve");
     return ApplyOnce(*context, "shop/inventory/reservations/", *change, /*sign=*/-1, receipt);
   }
 
-  grpc::Status GetStock(grpc::ServerContext*, const StockRequest* request, Stock* stock) override {
+  grpc::Status GetStock(grpc::ServerContext* context, const StockRequest* request,
+                        Stock* stock) override {
+    const ServerSpan span(*context, "shop.Inventory/GetStock");
     Entry entry;
     return ReadStock(request->item(), &entry, stock);
   }

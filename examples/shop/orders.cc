@@ -8,6 +8,7 @@
 #include "replica.h"
 #include "shop.grpc.pb.h"
 #include "store.h"
+#include "tracing.h"
 #include "validation.h"
 
 namespace shop {
@@ -25,6 +26,7 @@ class OrdersService final : public Orders::Service {
   // continues at the step that the store shows.
   grpc::Status PlaceOrder(grpc::ServerContext* context, const PlaceOrderRequest* request,
                           Order* order) override {
+    const ServerSpan span(*context, "shop.Orders/PlaceOrder");
     if (grpc::Status status = CheckRequest(*request); !status.ok()) return status;
 
     while (!context->IsCancelled()) {
@@ -54,8 +56,9 @@ class OrdersService final : public Orders::Service {
     return grpc::Status::CANCELLED;
   }
 
-  grpc::Status GetOrder(grpc::ServerContext*, const GetOrderRequest* request,
+  grpc::Status GetOrder(grpc::ServerContext* context, const GetOrderRequest* request,
                         Order* order) override {
+    const ServerSpan span(*context, "shop.Orders/GetOrder");
     if (grpc::Status status = CheckName("id", request->id()); !status.ok()) return status;
     Entry entry;
     if (grpc::Status status = ReadOrder(request->id(), &entry, order); !status.ok()) return status;
@@ -73,8 +76,9 @@ class OrdersService final : public Orders::Service {
   // Sets the final state of `order`. The reservation has the order's ID, so every attempt gets the
   // same outcome.
   grpc::Status Reserve(const grpc::ServerContext& caller, Order* order) {
-    // Passes on the caller's deadline and cancellation, and the ID in the balancer's access log.
+    // Passes on the caller's deadline and cancellation, its trace, and its ID in the access log.
     const auto context = grpc::ClientContext::FromServerContext(caller);
+    ServerSpan::Propagate(context.get());
     const auto& metadata = caller.client_metadata();
     if (const auto id = metadata.find(kRequestIdKey); id != metadata.end())
       context->AddMetadata(kRequestIdKey, std::string(id->second.data(), id->second.size()));

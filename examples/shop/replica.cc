@@ -15,7 +15,9 @@
 #include "absl/strings/match.h"
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
 #include "registration.h"
+#include "tracing.h"
 
 namespace shop {
 namespace {
@@ -90,6 +92,8 @@ Replica::Replica(const std::string& name)
   const sigset_t signals = StopSignals();
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
 
+  if (const std::string collector = Setting("OTEL_EXPORTER_OTLP_ENDPOINT", ""); !collector.empty())
+    ExportSpans(name, std::string(absl::StripPrefix(collector, "http://")));
   balancer_ = ConnectToBalancer();
   store_ = std::make_unique<Store>(balancer_, name, Setting("SHOP_PASSWORD", ""));
 }

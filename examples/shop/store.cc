@@ -3,6 +3,8 @@
 #include <chrono>
 #include <utility>
 
+#include "tracing.h"
+
 namespace shop {
 namespace {
 
@@ -151,6 +153,7 @@ grpc::Status Store::Call(const std::function<grpc::Status(grpc::ClientContext*)>
     grpc::ClientContext context;
     SetDeadline(&context);
     AddToken(&context);
+    ServerSpan::Propagate(&context);
     return rpc(&context);
   };
   grpc::Status status = attempt();
