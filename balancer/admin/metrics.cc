@@ -161,6 +161,9 @@ std::vector<MetricFamily> PoolMetrics(const StateSource& source, const View& vie
                          [](const Backend& b) {
                            return b.stats->ForClass(MethodClass::kRead).mean_latency_seconds.load();
                          });
+  AddMetric(families, "synod_balancer_pool_generic",
+            "1 if the pool's backends are your own service, or 0 if they are a Synod cluster",
+            kGauge, view.generic);
   AddMetric(families, "synod_balancer_ready_backends",
             "Backends that are ready; also exported for a pool without backends", kGauge,
             std::ranges::count(view.backends, BackendState::kReady, &Backend::state));

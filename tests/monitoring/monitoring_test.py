@@ -18,6 +18,7 @@ from launch.cluster import encode
 from launch.process import ROOT, TIMEOUT_SECONDS, find_tool, open_url, wait_for
 from prometheus import ALERT_RULES, Prometheus
 
+_DASHBOARD = json.loads((ROOT / "deploy/monitoring/dashboard.json").read_text())
 _GRPC_LABELS = ["grpc_method", "grpc_service", "grpc_type"]
 
 # Everything that the alerts and dashboards in contrib/mixin of etcd-io/etcd read.
@@ -91,6 +92,7 @@ class RunningClusterTest(unittest.TestCase):
         cls.cluster, cls.generic = cls.enterClassContext(metrics_page.sample_cluster(cls.programs))
         cls.node = cls.cluster.nodes[0]
         cls.prometheus = cls.enterClassContext(Prometheus([cls.cluster]))
+        cls.prometheus.add_balancer(cls.cluster, cls.generic)
         cls.prometheus.start()
 
     def assert_queries_return_data(self, queries):
@@ -99,11 +101,22 @@ class RunningClusterTest(unittest.TestCase):
 
         def write_and_retry(query):
             self.cluster.balancer.put("key", "value")  # Rates and quantiles need traffic.
+            self.call_service("put", "key", "value")
             return has_data(query)
 
         self.assertTrue(queries)
         for query in queries:
             wait_for(f"data from {query}", lambda: has_data(query) or write_and_retry(query))
+
+    def call_service(self, *arguments):
+        """To the generic balancer, the nodes are a service like any other."""
+        subprocess.run([self.cluster.programs / "synodctl", *arguments,
+                        f"--endpoints={self.generic.client_address}"],
+                       capture_output=True, timeout=TIMEOUT_SECONDS, check=False)
+
+    def dashboard_query(self, query):
+        return (query.replace("$cluster", self.cluster.name).replace("$__rate_interval", "1m")
+                .replace("$pool", ".*"))
 
     def test_metrics_pass_promtool(self):
         for server in (self.node, self.cluster.balancer, self.generic, *self.cluster.agents):
@@ -174,14 +187,29 @@ class RunningClusterTest(unittest.TestCase):
         wait_for("repeated send failures", lambda: failures() >= 3)
 
     def test_every_dashboard_query_returns_data(self):
-        dashboard = json.loads((ROOT / "deploy/monitoring/dashboard.json").read_text())
-        queries = [target["expr"] for panel in dashboard["panels"]
+        queries = [target["expr"] for panel in _DASHBOARD["panels"]
                    for target in panel.get("targets", [])]
-        queries += [re.fullmatch(r"label_values\((.*), cluster\)", variable["query"])[1]
-                    for variable in dashboard["templating"]["list"] if variable["type"] == "query"]
-        self.assert_queries_return_data(
-            [query.replace("$cluster", self.cluster.name).replace("$__rate_interval", "1m")
-             for query in queries])
+        queries += [re.fullmatch(r"\w+\((.*?)(, cluster)?\)", variable["query"])[1]
+                    for variable in _DASHBOARD["templating"]["list"] if variable["type"] == "query"]
+        self.assert_queries_return_data([self.dashboard_query(query) for query in queries])
+
+    def test_dashboard_keeps_services_and_store_apart(self):
+        def labels_in(title, label):
+            [panel] = (panel for panel in _DASHBOARD["panels"] if panel["title"] == title)
+            series = self.prometheus.query(self.dashboard_query(panel["targets"][0]["expr"]))
+            return {labels[label] for labels, value in series if value > 0}
+
+        def call_both():
+            self.call_service("lease", "revoke", "1")
+            self.call_service("member", "list")
+            self.cluster.synodctl("compaction", "999999999")
+            return ("NOT_FOUND" in labels_in("Calls by status", "code")
+                    and "OUT_OF_RANGE" in labels_in("Store calls by status", "code")
+                    and any("MemberList" in name for name in labels_in("Calls by method", "method")))
+        wait_for("both kinds of calls", call_both)
+        self.assertNotIn("OUT_OF_RANGE", labels_in("Calls by status", "code"))
+        self.assertNotIn("NOT_FOUND", labels_in("Store calls by status", "code"))
+        self.assertEqual(labels_in("Calls by pool", "pool"), {"default"})
 
     def test_alerts_read_existing_metrics_and_cover_every_condition(self):
         rules = "\n".join(rule["query"] for rule in self.prometheus.rules())

@@ -44,6 +44,11 @@ class Prometheus(Process):
         self.kill()
         self._temporary.cleanup()
 
+    def add_balancer(self, cluster, balancer):
+        """Must precede start()."""
+        [job] = (job for job in self.config["scrape_configs"] if job["job_name"] == "synod-balancer")
+        job["static_configs"].append(_target(cluster, balancer))
+
     def default_flags(self):
         return [f"--config.file={self._directory}/prometheus.yml",
                 f"--storage.tsdb.path={self._directory}/data",
