@@ -11,8 +11,8 @@ synod_library(balancer
     overload/backend_gate.cc overload/concurrency_limit.cc overload/miss_detector.cc
     ${policy_sources}
     failover/call_result.cc failover/call_state_machine.cc failover/route_stage.cc
-    proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/call_review.cc
-    proxy/client_state.cc
+    proxy/access_log.cc proxy/backend_call.cc proxy/call.cc proxy/call_record.cc
+    proxy/call_review.cc proxy/client_state.cc
     proxy/connection_pool.cc proxy/error_response.cc proxy/flow_window.cc proxy/gate_stage.cc
     proxy/generic_call.cc proxy/hedged_relay.cc proxy/plain_relay.cc proxy/request_stages.cc
     proxy/split_stage.cc proxy/stream_shares.cc proxy/worker.cc
@@ -41,6 +41,14 @@ synod_library(balancer
   PRIVATE_DEPS PkgConfig::xxhash)
 synod_raise_inlining_limit(synod_balancer)
 
+# The pools and routes as a file has them, and what they mean for a call. synodctl uses these too.
+synod_library(routing_config
+  SOURCES
+    config/pool_options.cc config/route_options.cc config/stored_routes.cc
+    control/system_resolve.cc explain/call_explanation.cc explain/file_routing.cc
+  DEPS synod::balancer
+  PRIVATE_DEPS nlohmann_json::nlohmann_json)
+
 # The backend monitors, the control loop, the admin listeners and the configuration. Only these
 # sources need the headers of the gRPC library.
 synod_library(control
@@ -55,10 +63,9 @@ synod_library(control
     admin/metrics.cc admin/route_report.cc admin/state.cc admin/status_handlers.cc
     admin/balancer_list.cc admin/override_edits.cc admin/routes_update.cc admin/settings_editor.cc
     admin/traffic_history.cc
-    config/admin_trust.cc
-    config/options.cc config/pool_options.cc config/route_options.cc config/stored_routes.cc
+    config/admin_trust.cc config/options.cc
     pool_set.cc running_config.cc
-  DEPS synod::balancer synod::grpc_credentials synod::stubs
+  DEPS synod::balancer synod::grpc_credentials synod::routing_config synod::stubs
   PRIVATE_DEPS
     synod::console gRPC::grpc++_reflection gRPC::grpcpp_channelz nlohmann_json::nlohmann_json)
 

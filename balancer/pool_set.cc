@@ -275,6 +275,16 @@ Routing PoolSet::routing() const {
   return routing;
 }
 
+ExplainedRouting PoolSet::DescribeRouting() const {
+  const absl::MutexLock lock(&mutex_);
+  ExplainedRouting routing{.routes = routes_};
+  for (const Pool& pool : pools_) {
+    const ControlOptions& control = pool.options.control;
+    routing.pools[control.pool] = {pool.control->view(), control.settings.max_calls_per_backend};
+  }
+  return routing;
+}
+
 Routing PoolSet::admin_routing() const {
   const Pool* const pool = pools_.Find(data_pool_);
   if (pool == nullptr) return {};

@@ -16,6 +16,7 @@
 #include "balancer/admin/state.h"
 #include "balancer/config/options.h"
 #include "balancer/control/shared_overrides.h"
+#include "balancer/explain/call_explanation.h"
 #include "common/tls/certificates.h"
 
 namespace synod::balancer {
@@ -45,6 +46,8 @@ class PoolSet {
 
   // Returns the current routes and views for the client port.
   Routing routing() const;
+  // Like routing(), but for ExplainCall(). Thread-safe.
+  ExplainedRouting DescribeRouting() const;
   // Returns the routing of the admin port, which is empty without --console-data.
   Routing admin_routing() const;
 

@@ -62,6 +62,13 @@ absl::Status CheckAllowsLocalDrain(const StateSource& pool) {
                    "without --local, or set drain in the registration"));
 }
 
+bool HasReachableMember(const View& view) {
+  return std::ranges::any_of(view.backends, [&view](const Backend& backend) {
+    return !backend.is_unreachable && backend.state != BackendState::kConnecting &&
+           !view.cluster_uuid.empty() && backend.cluster_uuid == view.cluster_uuid;
+  });
+}
+
 // The settings only make sense in the store, so there is no local form of these changes.
 absl::Status RequireSharing(SettingsEditor& editor) {
   const std::optional<std::string> reason = editor.FindLocalReason();
@@ -288,7 +295,6 @@ AdminActions::Result AdminActions::RunLocally(const AdminCaller& caller, const C
 
 // --- Other changes -------------------------------------------------------------------------------
 
-// This needs no login, because the cluster that could check one has usually been lost.
 AdminActions::Result AdminActions::AdoptCluster(const AdminCaller& caller,
                                                 const v1::AdoptClusterRequest& request) const {
   const Pools pools = SelectPools(request.pool());
@@ -297,8 +303,13 @@ AdminActions::Result AdminActions::AdoptCluster(const AdminCaller& caller,
 
   const StateSource& pool = pools->front();
   if (pool.view()->pool != kDefaultPool) details.emplace_back("pool", pool.view()->pool);
-  RETURN_IF_ERROR(
-      Audit(caller, "AdoptCluster", details, pool.control->AdoptCluster(request.cluster_uuid())));
+  // Once the store has been lost, no node can check a login, and the operator must still recover.
+  const std::shared_ptr<const Control> store = follower_->target().store();
+  absl::Status status;
+  if (store != nullptr && HasReachableMember(*store->view()))
+    status = SettingsEditor(follower_, &caller, clock_).CheckOperator();
+  if (status.ok()) status = pool.control->AdoptCluster(request.cluster_uuid());
+  RETURN_IF_ERROR(Audit(caller, "AdoptCluster", details, status));
   return Outcome{*pools};
 }
 
@@ -390,6 +401,16 @@ absl::StatusOr<v1::BalancerList> AdminActions::GetDrain(const AdminCaller& calle
       DescribeBalancers(snapshot, {.settings_version = drain_version, .drained_backend = name});
   if (is_local) list.set_local_reason("the drain is local");
   return list;
+}
+
+absl::StatusOr<v1::CallExplanation> AdminActions::ExplainCall(
+    const AdminCaller& caller, const v1::ExplainCallRequest& request,
+    const ExplainedRouting& routing) const {
+  RETURN_IF_ERROR(SettingsEditor(follower_, &caller, clock_).CheckOperator());
+  if (routing.routes.is_pending)
+    return absl::UnavailableError(
+        "the balancer has no stored routes yet; see 'synodctl lb status'");
+  return balancer::ExplainCall(request, routing, clock_->Monotonic());
 }
 
 v1::BalancerList AdminActions::ListBalancers(const AdminCaller& caller) const {

@@ -18,6 +18,7 @@
 #include "balancer/admin/settings_editor.h"
 #include "balancer/admin/state.h"
 #include "balancer/control/control.h"
+#include "balancer/explain/call_explanation.h"
 #include "common/log/audit_record.h"
 #include "common/log/logger.h"
 
@@ -55,6 +56,9 @@ class AdminActions {
                                              const v1::GetRoutesRequest& request) const;
   absl::StatusOr<v1::BalancerList> GetDrain(const AdminCaller& caller,
                                             const v1::DrainRequest& request) const;
+  absl::StatusOr<v1::CallExplanation> ExplainCall(const AdminCaller& caller,
+                                                  const v1::ExplainCallRequest& request,
+                                                  const ExplainedRouting& routing) const;
   v1::BalancerList ListBalancers(const AdminCaller& caller) const;
 
   // Keeps the weights that `changes` does not name. If one change is invalid, applies none.

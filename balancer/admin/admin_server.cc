@@ -49,8 +49,8 @@ AdminCaller CallerOf(const grpc::ServerContext& context) {
 // some of them block until the control loop has applied a change.
 class AdminService final : public proto::Admin::Service {
  public:
-  AdminService(const AdminActions& actions, PoolSources pools)
-      : actions_(actions), pools_(std::move(pools)) {}
+  explicit AdminService(const AdminServer::Deps& deps)
+      : actions_(deps.actions), pools_(deps.pools), routing_(deps.routing) {}
 
   grpc::Status GetState(grpc::ServerContext*, const proto::GetStateRequest* request,
                         proto::State* state) override {
@@ -105,6 +105,11 @@ class AdminService final : public proto::Admin::Service {
     return Respond(actions_.ApplyRoutes(CallerOf(*context), *request), response);
   }
 
+  grpc::Status ExplainCall(grpc::ServerContext* context, const proto::ExplainCallRequest* request,
+                           proto::CallExplanation* response) override {
+    return Respond(actions_.ExplainCall(CallerOf(*context), *request, routing_()), response);
+  }
+
   grpc::Status AdoptCluster(grpc::ServerContext* context, const proto::AdoptClusterRequest* request,
                             proto::State* response) override {
     return Respond(actions_.AdoptCluster(CallerOf(*context), *request), response);
@@ -138,6 +143,7 @@ class AdminService final : public proto::Admin::Service {
 
   const AdminActions actions_;
   const PoolSources pools_;
+  const std::function<ExplainedRouting()> routing_;
 };
 
 // Creates a socket pair, passes one end to `server` and returns the other end.
@@ -172,7 +178,7 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const Listener& 
   grpc::reflection::InitProtoReflectionServerBuilderPlugin();
   grpc::channelz::experimental::InitChannelzService();
   auto admin = absl::WrapUnique(new AdminServer());
-  admin->service_ = std::make_unique<AdminService>(deps.actions, deps.pools);
+  admin->service_ = std::make_unique<AdminService>(deps);
   grpc::ServerBuilder builder;
   builder.RegisterService(admin->service_.get());
   builder.SetResourceQuota(grpc::ResourceQuota().SetMaxThreads(kMaxAdminThreads));

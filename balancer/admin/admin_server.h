@@ -37,6 +37,7 @@ class AdminServer {
   struct Deps {
     AdminActions actions;
     PoolSources pools;
+    std::function<ExplainedRouting()> routing;  // Must be thread-safe.
     Logger* log;
     const Clock* clock;
   };

@@ -192,12 +192,15 @@ void AddBackendTlsFileFlags(Flags& flags, TlsFiles* files) {
 struct SharedTls {
   TlsPolicy policy;
   std::map<std::string, TlsFiles> profiles = {};
+  bool is_offline = false;  // See PoolExtras.
 };
 
 absl::StatusOr<TlsFiles> SelectTlsFiles(const PoolFlagValues& values, const SharedTls& tls) {
   if (values.tls_profile.empty()) return values.backend_tls;
   if (!values.backend_tls.empty())
     return absl::InvalidArgumentError("--tls-profile conflicts with the pool's own TLS files");
+  if (tls.is_offline)
+    return TlsFiles{.certificate = "", .key = "", .trusted_ca = values.tls_profile};
   const auto profile = tls.profiles.find(values.tls_profile);
   if (profile != tls.profiles.end()) return profile->second;
   return absl::InvalidArgumentError(absl::StrCat("--tls-profile: ", QuoteValue(values.tls_profile),
@@ -231,7 +234,7 @@ absl::StatusOr<PoolOptions> ParsePool(const std::string& name, const PoolFlagVal
   }
   options.tls = backend_tls;
   options.tls.policy = tls.policy;
-  if (!options.tls.empty()) RETURN_IF_ERROR(CheckBackendTls(options.tls));
+  if (!options.tls.empty() && !tls.is_offline) RETURN_IF_ERROR(CheckBackendTls(options.tls));
 
   BackendAccess& access = control.monitor.access;
   if (const std::string& expected = values.backend_tls_server_name; !expected.contains('/')) {
@@ -466,7 +469,7 @@ absl::StatusOr<std::vector<PoolOptions>> ParsePools(const PoolFlagValues& defaul
                                                     const std::string& json,
                                                     const TlsPolicy& tls_policy,
                                                     const PoolExtras& extras) {
-  SharedTls tls{tls_policy};
+  SharedTls tls{.policy = tls_policy, .is_offline = extras.is_offline};
   ASSIGN_OR_RETURN(tls.profiles, ParseTlsProfiles(extras.tls_profiles));
   ASSIGN_OR_RETURN(const nlohmann::json named_pools, ParseNamedSettings("pools", json));
   ASSIGN_OR_RETURN(const nlohmann::json stored_pools,

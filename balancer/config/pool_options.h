@@ -52,10 +52,11 @@ struct PoolOptions {
   bool is_stored = false;  // The pool comes from the stored routes.
 };
 
-// Further inputs of ParsePools(). Each is JSON, or empty.
+// Further inputs of ParsePools(). Each string is JSON, or empty.
 struct PoolExtras {
   std::string tls_profiles = {};  // The value of --tls-profiles.
   std::string stored_pools = {};  // These replace the generic pools of the same names.
+  bool is_offline = false;        // The TLS files and profiles are on another machine.
 };
 
 // Validates the pool of --backends, unless that flag is empty, and the pools in `json`, which is

@@ -716,16 +716,6 @@ class LoopControl final : public Control {
 
 }  // namespace
 
-absl::StatusOr<std::vector<std::string>> SystemResolve(const HostPort& name) {
-  bool is_unknown_name = false;
-  const auto addresses = Resolve(name.ToString(), /*numeric_only=*/false, &is_unknown_name);
-  if (is_unknown_name) return absl::NotFoundError(addresses.status().message());
-  RETURN_IF_ERROR(addresses.status());
-  std::vector<std::string> result;
-  for (const SocketAddress& address : *addresses) result.push_back(address.ToString());
-  return result;
-}
-
 std::unique_ptr<Control> Control::Start(ControlOptions options, Logger* log, const Clock* clock) {
   return std::make_unique<LoopControl>(std::move(options), log, clock);
 }

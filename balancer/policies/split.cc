@@ -6,12 +6,8 @@
 #include <cmath>
 #include <limits>
 
-#include "absl/container/inlined_vector.h"
-
 namespace synod::balancer {
 namespace {
-
-using SplitTargets = absl::InlinedVector<const RouteRule::Target*, 4>;
 
 // Weighted rendezvous hashing (Schindelhauer and Schomaker, 2005). Each pool's distance from the
 // key is exponentially distributed with its weight as the rate, so a pool is the nearest one in
@@ -39,11 +35,14 @@ const RouteRule::Target& RandomTarget(const SplitTargets& targets, Random& rando
 
 }  // namespace
 
-const RouteRule::Target& ChooseTarget(
-    const RouteRule& rule, const HeaderList& headers,
-    absl::FunctionRef<const Router&(const std::string& pool)> router_of, Random& random) {
+const RouteRule::Target& ChooseTarget(const RouteRule& rule, const HeaderList& headers,
+                                      RouterOfPool router_of, Random& random) {
   if (rule.targets.size() == 1) return rule.targets.front();
+  return RandomTarget(FindEligibleTargets(rule, headers, router_of), random);
+}
 
+SplitTargets FindEligibleTargets(const RouteRule& rule, const HeaderList& headers,
+                                 RouterOfPool router_of) {
   SplitTargets eligible;
   Router::Readiness best = Router::Readiness::kNone;
   absl::string_view key_name;
@@ -63,9 +62,9 @@ const RouteRule::Target& ChooseTarget(
       key_name = name;
   }
 
-  if (best == Router::Readiness::kNone) return rule.targets.front();
-  return key_name.empty() ? RandomTarget(eligible, random)
-                          : NearestTarget(eligible, headers.Get(key_name));
+  if (best == Router::Readiness::kNone) return {&rule.targets.front()};
+  if (key_name.empty()) return eligible;
+  return {&NearestTarget(eligible, headers.Get(key_name))};
 }
 
 }  // namespace synod::balancer

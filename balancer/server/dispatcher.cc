@@ -2,9 +2,9 @@
 
 #include <utility>
 
-#include "absl/strings/match.h"
 #include "balancer/cluster/cluster_call.h"
 #include "balancer/proxy/generic_call.h"
+#include "balancer/server/call_matching.h"
 #include "balancer/server/connection_state.h"
 #include "balancer/server/local_calls.h"
 #include "common/etcd/methods.h"
@@ -14,17 +14,6 @@ namespace synod::balancer {
 namespace {
 
 constexpr size_t kMaxLocalRequestBytes = 16 << 10;
-
-// Finds no rule if the response must describe several pools.
-RouteMatch MatchCall(const RouteTable& routes, absl::string_view path, const HeaderList& headers,
-                     const etcd::MethodInfo* method, bool is_grpc) {
-  // A call to the JSON gateway takes the route of its gRPC method.
-  RouteMatch match = routes.Find(method != nullptr ? method->path : path, headers);
-  if (match.rule != nullptr && match.rule->is_catch_all && is_grpc && routes.pools().size() > 1 &&
-      SpansPools(method))
-    return {};
-  return match;
-}
 
 }  // namespace
 
@@ -82,7 +71,7 @@ std::unique_ptr<Exchange> Dispatcher::Begin(const HeaderList& headers, ServerCon
         return MakeJsonCallToEtcd(*gateway_, std::move(args), headers, cluster_, revisions);
       return MakeClusterCall(std::move(args), headers, cluster_, revisions);
     }
-    if (MayGoToGenericPool(path, *rule)) {
+    if (MayGoToGenericPool(path, *rule, options.role, worker_.HasClusterPool())) {
       return MakeGenericCall(
           {pool, *state, /*method=*/nullptr, is_grpc, {routes, rule}, std::move(limits)});
     }
@@ -95,19 +84,6 @@ std::unique_ptr<Exchange> Dispatcher::Begin(const HeaderList& headers, ServerCon
                                           worker_.loop.now());
   }
   return serve_locally(method);
-}
-
-bool Dispatcher::MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const {
-  // Clients of the JSON gateway send "//v3/kv/range" if their endpoint ends with a slash.
-  while (absl::StartsWith(path, "//")) path.remove_prefix(1);
-  const auto has_prefix = [path](absl::string_view prefix) {
-    return absl::StartsWith(path, prefix);
-  };
-  if (has_prefix("/synod.balancer.") || has_prefix("/synod.paxos."))
-    return worker_.options.role == ListenerRole::kControl;
-  // Calls to the services of a cluster carry its tokens and passwords. If the routes to the cluster
-  // omit a service, the catch-all route must not hand these credentials to another pool.
-  return !rule.is_catch_all || !worker_.HasClusterPool() || !IsClusterApiPath(path);
 }
 
 }  // namespace synod::balancer

@@ -39,8 +39,6 @@ class Dispatcher final : public HttpService {
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* client) override;
 
  private:
-  bool MayGoToGenericPool(absl::string_view path, const RouteRule& rule) const;
-
   ProxyWorker worker_;
   ClusterWorker cluster_;  // Has calls in the worker's pools.
   NewestRevisions& newest_revisions_;

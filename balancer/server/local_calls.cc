@@ -13,6 +13,7 @@
 #include "balancer/cluster/requests/internal_call.h"
 #include "balancer/cluster/requests/request_stages.h"
 #include "balancer/proxy/request_stages.h"
+#include "balancer/server/call_matching.h"
 #include "balancer/server/connection_state.h"
 #include "common/etcd/metadata.h"
 #include "common/grpc/service.h"
@@ -328,13 +329,6 @@ class ReflectionCall final : public LocalCall {
 };
 
 }  // namespace
-
-bool SpansPools(const etcd::MethodInfo* method) {
-  using enum etcd::Method;
-  return method != nullptr &&
-         (method->method == kHealthCheck || method->method == kHealthWatch ||
-          method->method == kReflection || method->method == kReflectionV1Alpha);
-}
 
 std::unique_ptr<Exchange> MakeLocalCall(ProxyWorker* worker, const etcd::MethodInfo* method,
                                         bool is_grpc, const GrpcCallArgs& args) {

@@ -13,9 +13,6 @@
 
 namespace synod::balancer {
 
-// Returns true for the methods of reflection and health checking. `method` may be null.
-bool SpansPools(const etcd::MethodInfo* method);
-
 // Serves a method for which SpansPools() is true. Any other call fails with UNIMPLEMENTED, or with
 // HTTP status 404 unless `is_grpc` is true.
 std::unique_ptr<Exchange> MakeLocalCall(ProxyWorker* worker, const etcd::MethodInfo* method,

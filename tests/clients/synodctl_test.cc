@@ -138,6 +138,7 @@ class SynodctlJsonTest : public ::testing::Test {
     Check("lb drain", "n1");
     Check("lb undrain", "n1");
     Check("lb reset");
+    EXPECT_EQ(Check("lb route", "etcdserverpb.KV/Put")["pools"][0]["name"], "default");
     Check("lb forget", Check("lb status")["balancers"]["balancers"][0]["name"]);
     Check("lb apply", "/dev/stdin", "pools: {}");
     Check("lb apply", "/dev/stdin", "pools: {} # Another text.");

@@ -18,7 +18,7 @@ struct Versioned {
   bool operator==(const Versioned&) const = default;
 
   T value = {};
-  uint64_t version = 0;  // Of the shared settings that have set the value, or 0.
+  uint64_t version = 0;  // The version of the settings that set the value, or 0.
 };
 
 struct Drain {

@@ -33,7 +33,7 @@ struct BackendAttributes {
   // its own scale.
   uint32_t default_weight = 1;
   bool has_expired = false;     // See registry_state.h.
-  int64_t create_revision = 0;  // Of the key. Set by RegistryState.
+  int64_t create_revision = 0;  // The key's revision. Set by RegistryState.
 };
 
 using DiscoveredBackends = std::map<std::string, BackendAttributes>;  // Keyed by host:port.

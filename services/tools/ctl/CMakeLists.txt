@@ -21,6 +21,7 @@ synod_library(ctl
     backup/restore_command.cc
     balancer/admin_client.cc
     balancer/balancer_commands.cc
+    balancer/explain_command.cc
     balancer/route_commands.cc
     cli/archive_flags.cc
     cli/environment.cc cli/flag_types.cc
@@ -100,7 +101,7 @@ synod_library(ctl
   PRIVATE_DEPS
     synod::archive synod::conversion
     synod::etcd_snapshot synod::grpc_credentials synod::migration synod::node synod::recovery
-    synod::storage synod::undo
+    synod::routing_config synod::storage synod::undo
     absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 synod_binary(synodctl SOURCES main.cc DEPS synod::commit synod::ctl)
 

@@ -156,6 +156,7 @@ ROWS = [
     Row(SYNODCTL, "+++--", "lb undrain n1"),
     Row(SYNODCTL, "+++--", "lb reset"),
     Row(SYNODCTL, "+++--", "lb history"),
+    Row(SYNODCTL, "++++-", "lb route etcdserverpb.KV/Put"),
     Row(SYNODCTL, "-----", "lb apply /dev/null"),
     Row(SYNODCTL, "-----", "lb rollback"),
     Row(SYNODCTL, "-----", "lb forget unknown"),

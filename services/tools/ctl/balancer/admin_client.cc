@@ -1,5 +1,6 @@
 #include "services/tools/ctl/balancer/admin_client.h"
 
+#include <iostream>
 #include <utility>
 #include <vector>
 
@@ -56,6 +57,23 @@ absl::Status AdminClient::Send(
   }
   return {status.code(), absl::StrCat(endpoint_, ": ", status.message(),
                                       absl::IsDeadlineExceeded(status) ? kAdminRemedy : "")};
+}
+
+ExitCode ForEachBalancer(
+    const Session& session,
+    absl::FunctionRef<absl::StatusOr<ExitCode>(const AdminEndpoint&, const AdminClient&)> command) {
+  const auto admins = session.ResolveAdminEndpoints();
+  if (!admins.ok()) return Session::Fail(admins.status());
+  ExitCode exit_code = kOk;
+  for (const AdminEndpoint& admin : *admins) {
+    const absl::StatusOr<AdminClient> client = AdminClient::Connect(session, admin);
+    if (client.ok() && admins->size() > 1)
+      (session.json() ? std::cerr : std::cout) << "balancer " << admin.endpoint << "\n";
+    const absl::StatusOr<ExitCode> result = client.ok() ? command(admin, *client) : client.status();
+    if (!result.ok() || *result != kOk)
+      exit_code = result.ok() ? *result : Session::Fail(result.status());
+  }
+  return exit_code;
 }
 
 std::string FormatBalancerList(const balancer::v1::BalancerList& list) {

@@ -48,6 +48,12 @@ class AdminClient {
   std::shared_ptr<grpc::Channel> channel_;
 };
 
+// Runs `command` for every balancer in --admin, because those need not share a store. Continues
+// after a failure, and returns the exit code of the last failure.
+ExitCode ForEachBalancer(
+    const Session& session,
+    absl::FunctionRef<absl::StatusOr<ExitCode>(const AdminEndpoint&, const AdminClient&)> command);
+
 // Returns the section of `lb status` about all balancers, or an empty string if there is no store.
 std::string FormatBalancerList(const balancer::v1::BalancerList& list);
 

@@ -125,25 +125,6 @@ void PrintResponse(const Session& session, const AdminEndpoint& admin, const Sta
   if (is_status) std::cout << FormatBalancerList(state.balancers());
 }
 
-// Runs `command` for every balancer in --admin, because those need not share a store. Continues
-// after a failure, and returns the exit code of the last failure.
-ExitCode ForEachBalancer(
-    const Session& session,
-    absl::FunctionRef<absl::StatusOr<ExitCode>(const AdminEndpoint&, const AdminClient&)> command) {
-  const auto admins = session.ResolveAdminEndpoints();
-  if (!admins.ok()) return Session::Fail(admins.status());
-  ExitCode exit_code = kOk;
-  for (const AdminEndpoint& admin : *admins) {
-    const absl::StatusOr<AdminClient> client = AdminClient::Connect(session, admin);
-    if (client.ok() && admins->size() > 1)
-      (session.json() ? std::cerr : std::cout) << "balancer " << admin.endpoint << "\n";
-    const absl::StatusOr<ExitCode> result = client.ok() ? command(admin, *client) : client.status();
-    if (!result.ok() || *result != kOk)
-      exit_code = result.ok() ? *result : Session::Fail(result.status());
-  }
-  return exit_code;
-}
-
 ExitCode ShowStatus(const Session& session, const LbArguments& arguments) {
   return ForEachBalancer(
       session,
@@ -320,6 +301,7 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
   CLI::App* const reset =
       add("reset", "Returns to the configured policies and weights", ResetSettings);
   AddRouteCommands(*lb, action);
+  AddExplainCommand(*lb, action);
   CLI::App* const adopt = add("adopt", "Switches the balancer to a different cluster", AdoptCluster,
                               "uuid", "Cluster UUID, as shown by 'lb status'");
   add("forget", "Stops waiting for a balancer that has vanished", ForgetBalancer, "name",

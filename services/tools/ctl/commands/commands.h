@@ -79,10 +79,13 @@ void AddTlsCommands(CLI::App& app, Action& action);
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);
 // Adds `shard {add,move,abort,list,remove}`.
 void AddShardCommands(CLI::App& app, Action& action);
-// Adds `lb {status,policy,weights,drain,undrain,reset,adopt,forget}`, and calls AddRouteCommands().
+// Adds `lb {status,policy,weights,drain,undrain,reset,adopt,forget}`, and calls the next two
+// functions.
 void AddBalancerCommands(CLI::App& app, Action& action);
 // Adds `apply`, `history` and `rollback` to the `lb` command.
 void AddRouteCommands(CLI::App& lb, Action& action);
+// Adds `lb route`.
+void AddExplainCommand(CLI::App& lb, Action& action);
 // Adds `paxos {status,trace}` and `doctor`.
 void AddNodeCommands(CLI::App& app, Action& action);
 // Adds `cluster-version` and `cluster-version finalize`.

@@ -80,7 +80,8 @@ class AdminTest : public ::testing::Test {
                              .timeline = &control_->timeline(),
                              .control = control_.get()};
     const PoolSources pools = [source] { return std::vector{source}; };
-    return {AdminActions(pools, &follower_, &log_, &clock_), pools, &log_, &clock_};
+    return {AdminActions(pools, &follower_, &log_, &clock_), pools, /*routing=*/nullptr, &log_,
+            &clock_};
   }
 
   synod::testing::HttpGetResult Get(const std::string& path) {
