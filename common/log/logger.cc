@@ -105,6 +105,10 @@ std::string FormatAuditRecord(LogFormat format, const AuditRecord& record) {
 
 // Replaces invalid UTF-8 with U+FFFD, so that the line remains valid JSON.
 std::string ToJsonString(absl::string_view value) {
+  // Most values need no escapes, and the library's serializer is expensive to create.
+  const auto is_plain = [](char c) { return absl::ascii_isprint(c) && c != '"' && c != '\\'; };
+  if (std::ranges::all_of(value, is_plain)) return absl::StrCat("\"", value, "\"");
+
   using nlohmann::json;
   return json(std::string(value)).dump(-1, ' ', false, json::error_handler_t::replace);
 }

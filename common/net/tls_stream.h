@@ -30,8 +30,8 @@ std::string TakeTlsError(const ssl_st* session);
 
 class TlsStream {
  public:
-  static constexpr size_t kMaxRecordBytes = 16
-                                            << 10;  // The plaintext limit of RFC 8446, section 5.1.
+  // The plaintext limit of RFC 8446, section 5.1.
+  static constexpr size_t kMaxRecordBytes = 16 << 10;
 
   // `session` must not be used for I/O afterward. It and `fd` must outlive the stream.
   TlsStream(int fd, ssl_st* session);

@@ -231,7 +231,8 @@ class PosixFile final : public File {
       auto bytes = ReadDirect(offset, size);
       if (bytes) return *std::move(bytes);
     }
-    std::string data(size, '\0');
+    std::string data;  // Clearing it first would take nearly as long as reading it.
+    data.resize_and_overwrite(size, [size](char*, size_t) { return size; });
     size_t total_read = 0;
     while (total_read < size) {
       const ssize_t bytes_read = ::pread(fd_, data.data() + total_read, size - total_read,

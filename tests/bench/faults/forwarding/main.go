@@ -120,9 +120,10 @@ func newBench() *bench {
 	check(os.Setenv("SYNOD_PROGRAMS", *programs))
 	check(cluster.CreateCertificates(*root))
 	certificate := must(tls.LoadX509KeyPair(cluster.Path("server.crt"), cluster.Path("server.key")))
-	// The proxies' libraries prefer different key exchanges, whose costs differ.
+	// The proxies' libraries prefer different key exchanges, whose costs differ. All of them
+	// choose X25519 from this list, except for the health checks of Synod 2.1.
 	config := &tls.Config{Certificates: []tls.Certificate{certificate}, RootCAs: x509.NewCertPool(),
-		CurvePreferences: []tls.CurveID{tls.X25519}}
+		CurvePreferences: []tls.CurveID{tls.X25519, tls.CurveP256}}
 	config.RootCAs.AppendCertsFromPEM(must(os.ReadFile(cluster.Path("ca.crt"))))
 	transport := credentials.NewTLS(config)
 	return &bench{cluster, transport, startBackends(), startBackends(grpc.Creds(transport))}
