@@ -88,6 +88,11 @@ void DescribePool(const ExplainedRouting::Pool& pool, Router& router, const Head
 
 }  // namespace
 
+bool ExplainedRouting::HasCluster() const {
+  return std::ranges::any_of(std::views::values(pools),
+                             [](const Pool& pool) { return !pool.view->generic; });
+}
+
 absl::StatusOr<CallExplanation> ExplainCall(const v1::ExplainCallRequest& request,
                                             const ExplainedRouting& routing, MonotonicTime now) {
   ASSIGN_OR_RETURN(const HeaderList headers, MakeExplainedHeaders(request));
@@ -101,14 +106,17 @@ absl::StatusOr<CallExplanation> ExplainCall(const v1::ExplainCallRequest& reques
 
   const etcd::MethodInfo* const method = etcd::FindMethod(path);
   const RouteMatch match = MatchCall(routing.routes, path, headers, method, /*is_grpc=*/true);
-  const auto is_generic = [](const ExplainedRouting::Pool& pool) { return pool.view->generic; };
+  // The pools of a split are all generic.
   const bool goes_to_service =
-      match.rule != nullptr && is_generic(routing.pools.at(match.rule->targets.front().pool));
-  const bool has_cluster = !std::ranges::all_of(std::views::values(routing.pools), is_generic);
+      match.rule != nullptr && routing.pools.at(match.rule->targets.front().pool).view->generic;
   if (match.rule == nullptr ||
       (goes_to_service &&
-       !MayGoToGenericPool(path, *match.rule, ListenerRole::kClients, has_cluster))) {
+       !MayGoToGenericPool(path, *match.rule, ListenerRole::kClients, routing.HasCluster()))) {
     out.set_served_by_balancer(SpansPools(method));
+    if (!out.served_by_balancer()) {  // The call fails before any rule applies.
+      out.set_allowed(true);
+      out.clear_denial();
+    }
     return out;
   }
   out.set_route(match.rule->name);

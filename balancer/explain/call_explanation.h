@@ -23,6 +23,8 @@ struct ExplainedRouting {
     bool knows_backends = true;  // If false, the view has one ready backend that stands for all.
   };
 
+  bool HasCluster() const;
+
   RouteTable routes;
   std::map<std::string, Pool> pools = {};  // Has every pool of the routes.
 };

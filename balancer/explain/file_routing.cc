@@ -4,6 +4,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "balancer/config/pool_options.h"
 #include "balancer/config/route_options.h"
 #include "balancer/policies/policy.h"
@@ -19,6 +20,7 @@ struct RoutingKeys {
   PoolFlagValues default_pool;
   std::string pools;   // JSON.
   std::string routes;  // JSON.
+  bool has_stored_routes = false;
 };
 
 absl::StatusOr<RoutingKeys> ReadRoutingKeys(absl::string_view text) {
@@ -29,6 +31,7 @@ absl::StatusOr<RoutingKeys> ReadRoutingKeys(absl::string_view text) {
   for (const ConfigFile::Entry& entry : file.entries) {
     if (entry.key == "pools") keys.pools = entry.value;
     if (entry.key == "routes") keys.routes = entry.value;
+    if (entry.key == "stored-routes") keys.has_stored_routes = entry.value != "false";
     if (IsPoolFlag(entry.key)) default_pool[entry.key] = entry.value;
   }
   if (keys.pools.empty() && keys.routes.empty() && !default_pool.contains("backends"))
@@ -67,10 +70,13 @@ ExplainedRouting::Pool ImaginePool(const ControlOptions& control) {
           knows_backends};
 }
 
+absl::StatusOr<std::vector<PoolOptions>> ParsePoolKeys(const RoutingKeys& keys) {
+  return ParsePools(keys.default_pool, keys.pools, TlsPolicy(), {.is_offline = true});
+}
+
 absl::StatusOr<ExplainedRouting> ParseRoutingKeys(const RoutingKeys& keys,
                                                   std::vector<std::string>& notes) {
-  ASSIGN_OR_RETURN(const std::vector<PoolOptions> pools,
-                   ParsePools(keys.default_pool, keys.pools, TlsPolicy(), {.is_offline = true}));
+  ASSIGN_OR_RETURN(const std::vector<PoolOptions> pools, ParsePoolKeys(keys));
   ExplainedRouting routing;
   std::vector<std::string> warnings;
   ASSIGN_OR_RETURN(routing.routes, ParseRoutes(keys.routes, pools, warnings));
@@ -84,14 +90,26 @@ absl::StatusOr<ExplainedRouting> ParseRoutingKeys(const RoutingKeys& keys,
 
 absl::StatusOr<ExplainedRouting> ReadFileRouting(absl::string_view text,
                                                  std::vector<std::string>& notes) {
-  ASSIGN_OR_RETURN(RoutingKeys keys, ReadRoutingKeys(text));
+  ASSIGN_OR_RETURN(const RoutingKeys keys, ReadRoutingKeys(text));
+  if (keys.has_stored_routes) {
+    notes.emplace_back(
+        "this file lacks the stored routes; omit --file, or pass the file for 'lb apply'");
+  }
   absl::StatusOr<ExplainedRouting> routing = ParseRoutingKeys(keys, notes);
   if (routing.ok() || !keys.default_pool.backends.empty()) return routing;
 
   // A registry or a route may refer to the pool that the balancer has on its command line.
-  keys.default_pool.backends = kUnknownBackend;
-  notes.emplace_back("the file relies on --backends, which is the pool \"default\" here");
-  return ParseRoutingKeys(keys, notes);
+  RoutingKeys with_default = keys;
+  with_default.default_pool.backends = kUnknownBackend;
+  absl::StatusOr<ExplainedRouting> completed = ParseRoutingKeys(with_default, notes);
+  if (completed.ok()) {
+    notes.push_back(absl::StrCat("assuming that the balancer has the pool \"default\" of --backends, "
+                                 "because the file is otherwise invalid: ",
+                                 routing.status().message()));
+    return completed;
+  }
+  const bool lacks_only_registry = !ParsePoolKeys(keys).ok() && ParsePoolKeys(with_default).ok();
+  return lacks_only_registry ? completed.status() : routing.status();
 }
 
 }  // namespace synod::balancer

@@ -135,7 +135,7 @@ void Call::OnEnd(HeaderList&& trailers) {
 
 void Call::ForwardRequestData(absl::string_view bytes, absl::FunctionRef<bool()> must_keep) {
   OutgoingBody& request = backend_call_->request_body();
-  AppendRequestData(bytes, *backend_call_);
+  AppendReceived(bytes, backend_call_->is_open(), backend_call_->request_body());
   const bool can_keep =
       UpdateBuffers() && request.buffered_bytes() <= worker_.options.replay_buffer_bytes;
   if (!request.is_retaining() || (!can_keep && !must_keep())) {

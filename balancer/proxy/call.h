@@ -79,10 +79,6 @@ class Call final : public Exchange, private Http2Stream {
   // Passes the next bytes of the request to backend() unchanged. Keeps them for a retry while
   // the limits allow it, or regardless of them if `must_keep` returns true.
   void ForwardRequestData(absl::string_view bytes, absl::FunctionRef<bool()> must_keep);
-  // Only adds the bytes to the request body of `call`.
-  void AppendRequestData(absl::string_view bytes, BackendCall& call) {
-    AppendReceived(bytes, call.is_open(), call.request_body());
-  }
   void ForwardRequestEnd(HeaderList&& trailers);
 
   // Data may be added to response_body() before StartResponse(), and is held until then.

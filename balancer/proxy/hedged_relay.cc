@@ -24,7 +24,7 @@ void HedgedRelay::OnRequestData(absl::string_view bytes) {
   if (is_committed_) return plain_.OnRequestData(bytes);
   for (Attempt& attempt : attempts_) {
     if (!attempt.is_running && &attempt.call != &call_.backend()) continue;
-    call_.AppendRequestData(bytes, attempt.call);
+    attempt.call.request_body().Append(bytes);
     attempt.call.OnRequestBodyChanged();
   }
   const bool can_keep = call_.UpdateBuffers() && call_.backend().request_body().buffered_bytes() <=

@@ -55,8 +55,7 @@ class OutgoingBody {
   // keep a much larger buffer alive. Precondition: n <= unsent_size().
   void Send(size_t n, ByteQueue& out, bool may_share) {
     if (retaining_) {
-      bytes_.ShareWith(sent_bytes_, n, out);
-      if (!may_share) out.Unshare();
+      bytes_.AppendRangeTo(sent_bytes_, n, out, may_share);
       return MarkSent(n);
     }
     can_rewind_ = can_rewind_ && n == 0;

@@ -157,7 +157,7 @@ void ByteQueue::MoveTo(size_t n, ByteQueue& out) {
   }
 }
 
-void ByteQueue::ShareWith(size_t offset, size_t n, ByteQueue& out) const {
+void ByteQueue::AppendRangeTo(size_t offset, size_t n, ByteQueue& out, bool may_share) const {
   if (!has_slices()) return out.Append(buffered().substr(offset, n));
 
   // Search backward, because a sender keeps much more data before its position than after it.
@@ -187,7 +187,7 @@ void ByteQueue::ShareWith(size_t offset, size_t n, ByteQueue& out) const {
     const auto [slice_offset, slice_bytes] = advance(slice.bytes.size());
     SharedBytes part = slice.bytes.Prefix(slice_offset + slice_bytes);
     part.RemovePrefix(slice_offset);
-    out.Append(std::move(part));
+    may_share ? out.Append(std::move(part)) : out.Append(part.view());
   }
   const auto [buffer_offset, buffer_bytes] = advance(rest.size());
   out.Append(rest.substr(buffer_offset, buffer_bytes));

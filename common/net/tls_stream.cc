@@ -33,7 +33,7 @@ const char* FindReasonToDistrust(SSL* session) {
   return nullptr;
 }
 
-// The connections of a thread take turns with one buffer, unless their sockets block.
+// The connections of a thread take turns with one buffer.
 std::string& SpareTlsOutput() {
   static thread_local std::string buffer;
   return buffer;
@@ -127,6 +127,7 @@ IoResult TlsStream::Read(absl::Span<char> buffer) {
   SYNOD_CHECK(buffer.size() > kMaxRecordBytes) << buffer.size();
   if (const char* const reason = FindReasonToDistrust(session_))
     return {.kind = IoResult::kClosed, .error = reason};
+  if (!read_error_.empty()) return {.kind = IoResult::kClosed, .error = read_error_};
   // OpenSSL may hold the beginning of one record. Every other is longer than its plaintext.
   receive_limit_ = buffer.size() - kMaxRecordBytes;
   has_filled_input_ = false;
@@ -140,19 +141,20 @@ IoResult TlsStream::Read(absl::Span<char> buffer) {
   input_ = {};
   SendAlerts();
   if (bytes == 0) return end;
-  // The next read reports the end or the error again.
-  return {.bytes = bytes, .may_have_more = has_filled_input_ || end.kind == IoResult::kClosed};
+  read_error_ = std::move(end.error);
+  return {.bytes = bytes, .may_have_more = has_filled_input_ || !read_error_.empty()};
 }
 
 IoResult TlsStream::Write(const ByteQueue& queue) {
   if (const char* const reason = FindReasonToDistrust(session_))
     return {.kind = IoResult::kClosed, .error = reason};
-  // OpenSSL refuses to write while it waits for the rest of a handshake message.
-  if (records_.empty() && !EncryptBatch(queue)) {
-    IoResult failure = TakeFailure();
-    if (failure.kind == IoResult::kClosed || records_.empty()) return failure;
-  }
-  return SendRecords();
+  if (!records_.empty() || EncryptBatch(queue)) return SendRecords();
+
+  // OpenSSL refuses to write until it has the rest of a handshake message, which only a message of
+  // several records can cause. Waiting for a socket that is already writable would be a busy loop.
+  IoResult failure = TakeFailure();
+  if (failure.kind == IoResult::kClosed) return failure;
+  return {.kind = IoResult::kClosed, .error = "TLS: the peer has paused in a handshake message"};
 }
 
 // Small pieces, such as the headers of frames, must not become records of their own.
@@ -189,22 +191,21 @@ bool TlsStream::Encrypt(absl::string_view plaintext) {
 }
 
 IoResult TlsStream::SendRecords() {
-  IoResult sent = IoResult::Of(
-      send(fd_, output_.data() + sent_bytes_, output_.size() - sent_bytes_, MSG_NOSIGNAL));
-  if (sent.kind != IoResult::kOk) return sent;
-  sent_bytes_ += sent.bytes;
+  IoResult sent = IoResult::Of(send(fd_, output_.data(), output_.size(), MSG_NOSIGNAL));
+  if (sent.kind == IoResult::kClosed) return sent;
 
   size_t plain_bytes = 0;
   std::erase_if(records_, [&](const Record& record) {
-    if (record.end <= sent_bytes_) plain_bytes += record.plain_bytes;
-    return record.end <= sent_bytes_;
+    if (record.end <= sent.bytes) plain_bytes += record.plain_bytes;
+    return record.end <= sent.bytes;
   });
-  if (sent_bytes_ == output_.size()) {
-    sent_bytes_ = 0;
-    output_.clear();
-    std::string().swap(SpareTlsOutput());
-    output_.swap(SpareTlsOutput());
-  }
+  for (Record& record : records_) record.end -= sent.bytes;
+
+  // A blocked connection keeps only the unsent bytes, and returns the large buffer.
+  std::string buffer = output_.substr(sent.bytes);
+  buffer.swap(output_);
+  buffer.clear();
+  if (buffer.capacity() > SpareTlsOutput().capacity()) buffer.swap(SpareTlsOutput());
   return {.kind = plain_bytes > 0 ? IoResult::kOk : IoResult::kWouldBlock, .bytes = plain_bytes};
 }
 

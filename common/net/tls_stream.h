@@ -70,8 +70,9 @@ class TlsStream {
   bool has_filled_input_ = false;
   bool is_at_end_ = false;
 
+  std::string read_error_;  // Has followed the data of the last read, so the next one reports it.
+
   std::string output_;  // Has no capacity while it is empty.
-  size_t sent_bytes_ = 0;
   std::vector<Record> records_;  // Those in `output_` that have data and have not been reported.
 };
 

@@ -91,7 +91,10 @@ Exporter::Exporter(ExportOptions options, std::shared_ptr<TlsContext> tls, const
 Exporter::~Exporter() {
   loop_.Post([this] {
     is_stopping_ = true;
-    loop_.AddTimer(kMaxFlushTime, [this] { Stop(); });
+    loop_.AddTimer(kMaxFlushTime, [this] {
+      ReportTrouble("the collector has not responded, and the program is stopping", 0);
+      Stop();
+    });
     Send(/*min_spans=*/1);
   });
   thread_.join();

@@ -65,6 +65,11 @@ std::optional<double> ParseRatio(absl::string_view text) {
 }
 
 absl::StatusOr<Url> ParseCollector(const std::string& text, bool uses_tls) {
+  // The parsers quote the text in their errors.
+  if (text.contains('@') || text.contains('?')) {
+    return absl::InvalidArgumentError(
+        "the URL must have no user and no query; put credentials in OTEL_EXPORTER_OTLP_HEADERS");
+  }
   if (text.contains("://")) return ParseUrl(text);
   ASSIGN_OR_RETURN(const HostPort address, ParseHostPort(text));
   return Url{uses_tls ? "https" : "http", address};

@@ -68,6 +68,18 @@ class ExplainTest(FrontDoorTest):
         for source in ([], [f"--file={path}"]):
             self.assertIn("has no metadata x-hash-key", self.lb("route", "test.Service/Call", *source))
 
+    def test_says_what_a_file_lacks(self):
+        path = self.write_routes({"app": {"backends": "etcd:///s/app"}}, [{"pool": "app"}])
+        self.assertIn("assuming that the balancer has", self.lb("route", "a/b", f"--file={path}"))
+        path = self.write_routes({"app": {"backends": "127.0.0.1:1"}}, [{"pool": "app"}])
+        self.assertIn("the file has none",
+                      self.lb("route", "etcdserverpb.KV/Put", f"--file={path}"))
+        path = self.write_routes(
+            {"store": {"backends": "127.0.0.1:1", "generic": False},
+             "app": {"backends": "etcd:///s/app"}}, [{"pool": "apq"}])
+        self.assertIn('unknown pool "apq"',
+                      self.lb("route", "a/b", f"--file={path}", code=BAD_INPUT))
+
     def test_rejects_bad_input_and_requires_a_login(self):
         self.assertIn("no stored routes", self.run_synodctl(
             f"--admin=http://{self.doors[0].admin_grpc_address}", "lb", "route", "a/b").stdout)

@@ -140,6 +140,11 @@ ExitCode ExplainWithFile(const Session& session, const ExplainCallRequest& reque
     return Session::FailInput(
         absl::InvalidArgumentError(absl::StrCat(path, ": ", routing.status().message())));
   }
+  const std::string call_path = absl::StrCat("/", request.method());
+  if (!routing->HasCluster() && balancer::IsClusterApiPath(call_path)) {
+    std::cerr << "note: a balancer that has a Synod cluster treats this method differently, but the "
+                 "file has none\n";
+  }
   const absl::StatusOr<CallExplanation> call =
       balancer::ExplainCall(request, *routing, MonotonicTime());
   return call.ok() ? PrintExplanation(session, *call) : Session::FailInput(call.status());
@@ -169,7 +174,7 @@ void AddExplainCommand(CLI::App& lb, Action& action) {
   route->add_option("method", arguments->method, "Method of the call, as SERVICE/METHOD")
       ->required();
   route->add_option("-H,--header", arguments->headers, "Metadata of the call; may be repeated")
-      ->type_name("'KEY: VALUE'")
+      ->type_name("KEY:VALUE")
       ->allow_extra_args(false);
   route
       ->add_option("--caller", arguments->caller_names,

@@ -40,7 +40,7 @@ void RemoveRandomly(Random& random, ModeledQueue& from, ModeledQueue& to) {
   if (operation == 5) {
     const size_t offset = random.Below(from.expected.size() - n + 1);
     ByteQueue part;
-    from.queue.ShareWith(offset, n, part);
+    from.queue.AppendRangeTo(offset, n, part, /*may_share=*/random.Chance(0.5));
     ASSERT_TRUE(part.Flatten() == absl::string_view(from.expected).substr(offset, n));
     return;
   }

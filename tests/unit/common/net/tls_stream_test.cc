@@ -126,7 +126,9 @@ TEST_F(TlsStreamTest, DeliversDataThatPrecedesDamagedRecord) {
   ASSERT_EQ(send(sender_->fd(), forged.data(), forged.size(), 0), forged.size());
   EXPECT_EQ(Read(), IoResult::kOk);
   EXPECT_EQ(received_, "intact");
-  EXPECT_EQ(Read(), IoResult::kClosed);
+  const IoResult end = receiver_->Read(buffer_.Next());
+  EXPECT_EQ(end.kind, IoResult::kClosed);
+  EXPECT_TRUE(end.error.starts_with("TLS: ")) << end.error;
 }
 
 }  // namespace

@@ -55,10 +55,13 @@ TEST_F(TracingOptionsTest, VariablesCanDisableTracingButNotPreventStart) {
   EXPECT_THAT(warnings_, ::testing::IsEmpty());
   for (const Flags::Values& environment : std::vector<Flags::Values>{
            {{kEndpointVariable, "ftp://c"}},
+           {{kEndpointVariable, "https://user:secret@c:1"}},
+           {{kEndpointVariable, "https://c:1?key=secret"}},
            {{kEndpointVariable, "http://c:1"}, {"OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf"}},
            {{kEndpointVariable, "https://c:1"}, {"OTEL_EXPORTER_OTLP_CERTIFICATE", "/missing"}}}) {
     EXPECT_FALSE(Parse(environment));
     EXPECT_THAT(warnings_, ::testing::ElementsAre(::testing::StartsWith(kEndpointVariable)));
+    EXPECT_THAT(warnings_, ::testing::Each(::testing::Not(::testing::HasSubstr("secret"))));
   }
 
   EXPECT_TRUE(Parse({{kEndpointVariable, "http://c:1"},
