@@ -103,9 +103,10 @@ absl::StatusOr<ExplainedRouting> ReadFileRouting(absl::string_view text,
   with_default.default_pool.backends = kUnknownBackend;
   absl::StatusOr<ExplainedRouting> completed = ParseRoutingKeys(with_default, notes);
   if (completed.ok()) {
-    notes.push_back(absl::StrCat("assuming that the balancer has the pool \"default\" of --backends, "
-                                 "because the file is otherwise invalid: ",
-                                 routing.status().message()));
+    notes.push_back(
+        absl::StrCat("assuming that the balancer has the pool \"default\" of --backends, "
+                     "because the file is otherwise invalid: ",
+                     routing.status().message()));
     return completed;
   }
   const bool lacks_only_registry = !ParsePoolKeys(keys).ok() && ParsePoolKeys(with_default).ok();

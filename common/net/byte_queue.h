@@ -75,8 +75,8 @@ class ByteQueue {
   // Moves the first `n` bytes to the end of `out`. MoveTo() shares the memory of large pieces.
   void CopyTo(size_t n, ByteQueue& out);
   void MoveTo(size_t n, ByteQueue& out);
-  // Appends the `n` bytes at `offset` to `out`, which may share the memory of large pieces. The time
-  // grows with the number of pieces after `offset`. Precondition: offset + n <= size().
+  // Appends the `n` bytes at `offset` to `out`, which may share the memory of large pieces. The
+  // time grows with the number of pieces after `offset`. Precondition: offset + n <= size().
   void AppendRangeTo(size_t offset, size_t n, ByteQueue& out, bool may_share) const;
 
  private:

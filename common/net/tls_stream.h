@@ -72,7 +72,7 @@ class TlsStream {
 
   std::string read_error_;  // Has followed the data of the last read, so the next one reports it.
 
-  std::string output_;  // Has no capacity while it is empty.
+  std::string output_;           // Has no capacity while it is empty.
   std::vector<Record> records_;  // Those in `output_` that have data and have not been reported.
 };
 

@@ -83,6 +83,7 @@ class ExplainTest(FrontDoorTest):
     def test_rejects_bad_input_and_requires_a_login(self):
         self.assertIn("no stored routes", self.run_synodctl(
             f"--admin=http://{self.doors[0].admin_grpc_address}", "lb", "route", "a/b").stdout)
+        self.lb("apply", self.write_routes({"app": {"backends": "127.0.0.1:1"}}, [{"pool": "app"}]))
         path = self.write_routes({"app": {"backends": "127.0.0.1:1"}}, [{"pool": "missing"}])
         for arguments, error in [(["Call"], "SERVICE/METHOD"), (["a/b", "-H", "key"], "KEY: VALUE"),
                                  (["a/b", f"--file={path}"], "missing"),

@@ -24,7 +24,7 @@ func factories() (f otelcol.Factories, err error) {
 }
 
 func main() {
-	resolver := confmap.ResolverSettings{
+	resolver := confmap.ResolverSettings{DefaultScheme: "file",
 		ProviderFactories: []confmap.ProviderFactory{fileprovider.NewFactory()}}
 	command := otelcol.NewCommand(otelcol.CollectorSettings{Factories: factories,
 		ConfigProviderSettings: otelcol.ConfigProviderSettings{ResolverSettings: resolver}})

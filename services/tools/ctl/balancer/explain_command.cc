@@ -142,8 +142,9 @@ ExitCode ExplainWithFile(const Session& session, const ExplainCallRequest& reque
   }
   const std::string call_path = absl::StrCat("/", request.method());
   if (!routing->HasCluster() && balancer::IsClusterApiPath(call_path)) {
-    std::cerr << "note: a balancer that has a Synod cluster treats this method differently, but the "
-                 "file has none\n";
+    std::cerr
+        << "note: a balancer that has a Synod cluster treats this method differently, but the "
+           "file has none\n";
   }
   const absl::StatusOr<CallExplanation> call =
       balancer::ExplainCall(request, *routing, MonotonicTime());

@@ -12,7 +12,7 @@
 #include "common/net/read_buffer.h"
 #include "common/net/transport.h"
 #include "common/tls/tls_context.h"
-#include "tests/support/process/subprocess.h"
+#include "tests/support/process/process.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod {
