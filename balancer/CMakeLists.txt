@@ -44,8 +44,8 @@ synod_raise_inlining_limit(synod_balancer)
 # The pools and routes as a file has them, and what they mean for a call. synodctl uses these too.
 synod_library(routing_config
   SOURCES
-    config/pool_options.cc config/route_options.cc config/stored_routes.cc
-    control/system_resolve.cc explain/call_explanation.cc explain/file_routing.cc
+    config/file_routing.cc config/pool_options.cc config/route_options.cc config/stored_routes.cc
+    control/system_resolve.cc explain/call_explanation.cc
   DEPS synod::balancer
   PRIVATE_DEPS nlohmann_json::nlohmann_json)
 

@@ -34,6 +34,7 @@ constexpr std::array kPatterns = {
 // Files and directories that may use the wall clock.
 constexpr std::array kAllowedPaths = {
     "common/base/clock.h",                   // The clock abstraction itself.
+    "common/tracing/exporter.cc",            // Spans have wall-clock times.
     "services/api/",                         // gRPC deadlines are wall-clock times.
     "services/tools/ctl/",                   // gRPC deadlines.
     "balancer/control/backend_monitor.cc",   // gRPC deadlines.

@@ -162,7 +162,8 @@ class StoreTest(TracedClusterTest):
 
     def test_dead_or_frozen_collector_is_reported_once(self):
         balancer = self.cluster.balancer
-        balancer.environment |= {"OTEL_BSP_MAX_QUEUE_SIZE": "16", "OTEL_EXPORTER_OTLP_TIMEOUT": "500"}
+        balancer.environment |= {"OTEL_BSP_MAX_QUEUE_SIZE": "16",
+                                 "OTEL_EXPORTER_OTLP_TIMEOUT": "500"}
         self.cluster.start()
 
         def warnings():
@@ -242,8 +243,8 @@ class ShopTest(TracedClusterTest):
         self.start_replica("inventory", inventory_address)
         for pool in ("orders", "inventory"):
             wait_for(pool, lambda pool=pool: '"ready"' in json.dumps([
-                backend["state"]
-                for backend in json.loads(cluster.balancer.get(f"/state?pool={pool}"))["backends"]]))
+                backend["state"] for backend
+                in json.loads(cluster.balancer.get(f"/state?pool={pool}"))["backends"]]))
 
         channel = self.enterContext(grpc.insecure_channel(cluster.balancer.client_address))
         trace, metadata = new_trace()

@@ -39,7 +39,8 @@ class ExplainTest(FrontDoorTest):
             owners = [pool["owner"] for pool in call.get("pools", []) if pool.get("share")]
             expected = ([Code.PERMISSION_DENIED] if not call.get("allowed")
                         else owners or [Code.UNIMPLEMENTED])
-            self.assertEqual([self.doors[1].send(f"/{method}", caller=caller, **metadata)], expected)
+            outcome = self.doors[1].send(f"/{method}", caller=caller, **metadata)
+            self.assertEqual([outcome], expected)
             outcomes.update(expected)
         self.assertLessEqual({Code.PERMISSION_DENIED, Code.UNIMPLEMENTED, c}, outcomes)
 
@@ -66,7 +67,8 @@ class ExplainTest(FrontDoorTest):
                                r" +50 calls per second and client on route test.Service/\*\n")
         self.assertRegex(text, f"chat +100% +ring_hash by x-hash-key +2 of 2 +{owner}")
         for source in ([], [f"--file={path}"]):
-            self.assertIn("has no metadata x-hash-key", self.lb("route", "test.Service/Call", *source))
+            self.assertIn("has no metadata x-hash-key",
+                          self.lb("route", "test.Service/Call", *source))
 
     def test_says_what_a_file_lacks(self):
         path = self.write_routes({"app": {"backends": "etcd:///s/app"}}, [{"pool": "app"}])

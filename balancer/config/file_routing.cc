@@ -1,4 +1,4 @@
-#include "balancer/explain/file_routing.h"
+#include "balancer/config/file_routing.h"
 
 #include <memory>
 #include <nlohmann/json.hpp>

@@ -1,8 +1,8 @@
 // Reads the pools and routes of a file, so that a call can be explained without a balancer.
 //
 // Thread safety: the function is pure.
-#ifndef SYNOD_BALANCER_EXPLAIN_FILE_ROUTING_H_
-#define SYNOD_BALANCER_EXPLAIN_FILE_ROUTING_H_
+#ifndef SYNOD_BALANCER_CONFIG_FILE_ROUTING_H_
+#define SYNOD_BALANCER_CONFIG_FILE_ROUTING_H_
 
 #include <string>
 #include <vector>
@@ -21,4 +21,4 @@ absl::StatusOr<ExplainedRouting> ReadFileRouting(absl::string_view text,
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_EXPLAIN_FILE_ROUTING_H_
+#endif  // SYNOD_BALANCER_CONFIG_FILE_ROUTING_H_
