@@ -1,6 +1,7 @@
 """The real OpenTelemetry Collector, and the traces that it has received."""
 import dataclasses
 import json
+import os
 import subprocess
 
 from launch.process import ROOT, Process, free_address, wait_for
@@ -70,6 +71,8 @@ class Collector(Process):
 
     def start(self):
         self.log_path.unlink(missing_ok=True)
+        if self.output.exists():  # A collector that was killed may have left half of a line.
+            os.truncate(self.output, self.output.read_bytes().rfind(b"\n") + 1)
         super().start()
         wait_for("the collector", lambda: "Everything is ready" in self.log_path.read_text())
 
