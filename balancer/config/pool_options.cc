@@ -7,6 +7,7 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
 #include "absl/strings/str_replace.h"
+#include "absl/strings/strip.h"
 #include "balancer/control/core/backend_selection.h"
 #include "balancer/policies/policy.h"
 #include "balancer/proxy/options.h"

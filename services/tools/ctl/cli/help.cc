@@ -127,7 +127,7 @@ constexpr Example kExamples[] = {
     {"lb history", "Save version 7 to a file", "synodctl lb history 7 > routes.yaml"},
     {"lb rollback", "Return to the previous routes", "synodctl lb rollback"},
     {"lb route", "See where a call from orders with a header would go",
-     "synodctl lb route shop.Inventory/Reserve --caller=orders -H 'canary: 1'"},
+     "synodctl lb route shop.Inventory/Reserve --caller=orders -H canary:1"},
     {"lb route", "Try a file before you apply it",
      "synodctl lb route shop.Orders/PlaceOrder --file=routes.yaml"},
     {"lb undrain", "Put n2 back into rotation", "synodctl lb undrain n2"},

@@ -204,7 +204,7 @@ TEST_F(ProgramTest, ReportsUnknownOrIncompleteCommand) {
   EXPECT_EQ(
       error_output({"lb", "stop"}),
       "Error: unknown command \"stop\" for lb; available commands: status, policy, weights, drain, "
-      "undrain, reset, apply, history, rollback, adopt, forget\n");
+      "undrain, reset, apply, history, rollback, route, adopt, forget\n");
   EXPECT_EQ(error_output({"lb", "polcy"}),
             "Error: unknown command \"polcy\" for lb; did you mean \"policy\"?\n");
   EXPECT_THAT(error_output({"member"}),
