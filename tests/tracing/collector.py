@@ -11,7 +11,7 @@ PROGRAM = ROOT / "build/clients/otel-collector"
 
 def build():
     subprocess.run(["go", "build", "-C", ROOT / "tests/tracing/collector", "-o", PROGRAM],
-                   timeout=900, check=True)
+                   timeout=1800, check=True)
 
 
 def _attributes(item):
